@@ -334,10 +334,13 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
     case 'stopped':
       return source.phase === 'stopping' ? enter(source, 'capturing') : []
 
-    case 'memory-progress':
-      if (event.memory.memoryBytes > source.memory.memoryBytes) source.progressMs = source.nowMs
+    case 'memory-progress': {
+      // Before its memory, the stream carries the blocks that the guest has changed since the last round.
+      const counted = event.memory.memoryBytes === 0 ? 'wireBytes' : 'memoryBytes'
+      if (event.memory[counted] > source.memory[counted]) source.progressMs = source.nowMs
       source.memory = event.memory
       return []
+    }
 
     case 'memory-sent':
       if (restOf(source) === undefined) source.downtime.sinceMs ??= source.nowMs - event.pausedMs

@@ -4,6 +4,8 @@
  *
  * An immediate that is not referenced runs once in each turn of the loop, but causes no turn. The time between two of them, less the
  * time for which the loop has waited for events, is the length of the turn.
+ *
+ * The histogram gets the longest turn of each period of the probe. Otherwise thousands of short turns would hide a long one.
  */
 import { createHistogram } from 'node:perf_hooks'
 import { endingOnBeat } from '../../protocols/beat.ts'
@@ -22,6 +24,7 @@ export class LoopDelays {
   #minuteEndsMs = performance.now() + MINUTE_MS
   #busyMs = busyMs()
   #probeDueMs = 0
+  #thisPeriodMs = 0
 
   constructor() {
     setImmediate(this.#endTurn).unref()
@@ -30,9 +33,9 @@ export class LoopDelays {
 
   /** The delays since the last call, in seconds. */
   take(): { mean: number; p99: number; max: number } {
+    this.#endPeriod()
     const delays = this.#sinceTaken
-    const mean = delays.count === 0 ? 0 : delays.mean
-    const taken = { mean: mean / 1e6, p99: delays.percentile(99) / 1e6, max: delays.max / 1e6 }
+    const taken = { mean: delays.mean / 1e6, p99: delays.percentile(99) / 1e6, max: delays.max / 1e6 }
     delays.reset()
     return taken
   }
@@ -57,6 +60,7 @@ export class LoopDelays {
       this.#minuteEndsMs = nowMs + MINUTE_MS
     }
     this.#record(nowMs - this.#probeDueMs)
+    this.#endPeriod()
     this.#setProbe()
   }
 
@@ -66,8 +70,13 @@ export class LoopDelays {
     setTimeout(this.#probe, pauseMs).unref()
   }
 
+  #endPeriod(): void {
+    this.#sinceTaken.record(Math.max(1, Math.round(1_000 * this.#thisPeriodMs)))
+    this.#thisPeriodMs = 0
+  }
+
   #record(delayMs: number): void {
-    this.#sinceTaken.record(Math.max(1, Math.round(1_000 * delayMs)))
+    this.#thisPeriodMs = Math.max(this.#thisPeriodMs, delayMs)
     this.#thisMinuteMs = Math.max(this.#thisMinuteMs, delayMs)
   }
 }

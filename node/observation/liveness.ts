@@ -91,7 +91,7 @@ export class Liveness {
       if (nowMs - dueMs > TICK_MS) this.#feed({ kind: 'delay', ms: nowMs - dueMs })
       this.#feed({ kind: 'tick', nowMs })
       this.#keep(nowMs)
-      dueMs = nowMs + TICK_MS
+      dueMs = nowMs + (clock.endingOnBeat?.(TICK_MS) ?? TICK_MS)
     })
   }
 

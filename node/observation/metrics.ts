@@ -227,7 +227,7 @@ const rows = {
   godwit_event_loop_delay_seconds: gauge(
     'seconds',
     ['stat'],
-    'Delay of the event loop since the last scrape, as the length of its turns and the lateness of a timer: mean, p99 and max.',
+    'Delay of the event loop since the last scrape, from the longest turn or the lateness of a timer in each quarter second: mean, p99 and max.',
   ),
   process_resident_memory_bytes: gauge('bytes', [], 'Resident memory of this process.'),
   process_cpu_seconds_total: counter('seconds', [], 'CPU time that this process has used.'),

@@ -52,13 +52,13 @@ export function testSpeed(
   from: PeerId,
   done: (bytesPerSecond: number | undefined) => void,
 ): void {
-  const test = (bytes: number): void =>
+  const test = (bytes: number, earlier?: number): void =>
     receivePart(ports, from, bytes, (arrivals) => {
-      const [first, last, speed] = [arrivals[0], arrivals.at(-1), speedOf(arrivals)]
+      const [first, last, speed] = [arrivals[0], arrivals.at(-1), speedOf(arrivals) ?? earlier]
       if (first === undefined || last === undefined || last.bytes < bytes) return done(speed)
       if (bytes === SPEED_TEST_BYTES || last.atMs - first.atMs >= PART_MS.enough) return done(speed)
       const aimed = Math.max(GROWTH.least * bytes, ((speed ?? Infinity) * PART_MS.aimed) / 1_000)
-      test(Math.ceil(Math.min(aimed, GROWTH.most * bytes, SPEED_TEST_BYTES)))
+      test(Math.ceil(Math.min(aimed, GROWTH.most * bytes, SPEED_TEST_BYTES)), speed)
     })
   test(FIRST_BYTES)
 }

@@ -8,8 +8,9 @@ import { constants, zstdCompressSync, zstdDecompress, zstdDecompressSync, type Z
 import { free, giveBack, lend } from '../../protocols/buffers.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import { CHUNK_BYTES, CHUNK_BYTES_MAX, CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
+import { CHUNK_BYTES_MAX, CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
 import { rawBlocks } from './raw-frame.ts'
+import { unpackChunk } from './stored-content.ts'
 
 export const chunkIdOf = (content: Uint8Array): ChunkId => hash('sha256', content)
 
@@ -37,12 +38,7 @@ export function pack(content: Uint8Array, level: number = LEVEL): Uint8Array {
  * @throws GodwitError CHUNK_CORRUPT when the content does not match `id`.
  */
 export function contentOf({ id, frame }: { readonly id: ChunkId; readonly frame: Uint8Array }): Uint8Array {
-  let content: Uint8Array | undefined
-  try {
-    content = zstdDecompressSync(frame, { maxOutputLength: CHUNK_BYTES_MAX, chunkSize: CHUNK_BYTES + 64 })
-  } catch {
-    content = undefined
-  }
+  const content = unpackChunk(frame)
   if (content !== undefined && chunkIdOf(content) === id) return content
   throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
 }

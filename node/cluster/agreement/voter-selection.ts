@@ -50,7 +50,7 @@ type Ports = { readonly clock: Clock; readonly transport: Transport }
 const UPDATE_MS = 500
 /** How often it plans while nothing changes: what it then waits for takes ten seconds and more. */
 const QUIET_MS = 2_000
-/** How often it plans while the group is settled (`#isSettled`). What it then waits for takes minutes. */
+/** How often it plans, and asks the candidates, while the group is settled (`#isSettled`). A change of voters then waits for minutes anyway. */
 const SETTLED_MS = 10_000
 /** A peer that has been reachable for this long has had its chance to become a voter. */
 const SETTLED_AFTER_MS = 60_000

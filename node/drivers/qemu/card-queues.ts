@@ -6,7 +6,7 @@ import { qemuFailure } from '../common/failures.ts'
 import { queuesOf } from './layouts/buses.ts'
 import type { QemuMachine } from './machine.ts'
 
-/** Among the `cards` of a machine that lacks queues of its layout. */
+/** A machine lists this feature in `cards` if its cards have one queue, although its layout gives them more. */
 const ONE_QUEUE = 'one-queue'
 
 /**

@@ -83,6 +83,7 @@ async function main(): Promise<void> {
   }, CHECK_MS)
   writer.learn(startingWith(rest, records)).catch(fail)
   await writer.write(order.isAhead === true ? new Socket({ fd: 3, writable: false }) : undefined)
+  usedAtMs = performance.now()
 }
 
 main().catch(fail)

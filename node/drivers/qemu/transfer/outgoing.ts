@@ -25,7 +25,7 @@ import { Pauses } from './pauses.ts'
 
 /** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
 const ROUND_MS = 1_000
-/** The round of changed blocks that follows one of this length is short enough to run beside the memory. */
+/** After a round of changed blocks that was this short, the next one may run beside the memory. */
 const CAUGHT_UP_MS = 3_000
 /** A round that takes more than this share of the one before shows that the guest writes about as fast as the link carries. */
 const SHRINKING = 0.75
@@ -148,7 +148,9 @@ class Transfer {
     const memory = this.#socket
     const changes = await trackChanges({ qmp, socket: guest.folder.socket('nbd') }, images, migrationStream)
     this.#closing.push(() => changes.close())
+    const stopEarlyReports = this.#repeat(PROGRESS_MS, async () => this.#report())
     await this.#unbroken(catchUp(changes))
+    stopEarlyReports()
 
     this.#expectPause()
     // From the stop on: QEMU writes out its disks between that and `pre-switchover`.

@@ -55,13 +55,11 @@ export async function withAccess(disk: DiskFile, program: Tool): Promise<DiskFil
  */
 export async function accessToWrite(path: string, hasRing: boolean): Promise<FileAccess> {
   const isDirect = await hasDirectIo(path)
-  return { isDirect, hasRing: hasRing && isDirect && (await suitsRing(path)) }
+  return { isDirect, hasRing: hasRing && isDirect && (await endsAtBlock(path)) && (await suitsRing(path)) }
 }
 
 export async function accessToRead(path: string, hasRing: boolean): Promise<FileAccess> {
-  // QEMU repeats the rest of a short read, which XFS refuses with direct I/O at a file's end that is not aligned.
-  const isDirect =
-    OWN_BASE.test(basename(path)) && (await hasDirectIo(path)) && (await stat(path)).size % BLOCK_BYTES === 0
+  const isDirect = OWN_BASE.test(basename(path)) && (await hasDirectIo(path)) && (await endsAtBlock(path))
   return { isDirect, hasRing: hasRing && (await suitsRing(path)) }
 }
 
@@ -111,6 +109,9 @@ const fileSystemOf = (path: string): Promise<number> =>
     ({ type }) => type,
     () => 0,
   )
+
+/** With io_uring QEMU repeats the rest of a short read, which XFS refuses with direct I/O at a file's end that is not aligned. */
+const endsAtBlock = async (path: string): Promise<boolean> => (await stat(path)).size % BLOCK_BYTES === 0
 
 const suitsRing = async (path: string): Promise<boolean> => WITH_RING.has(await fileSystemOf(path))
 

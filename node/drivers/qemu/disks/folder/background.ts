@@ -5,11 +5,15 @@ import type { VmId } from '../../../../../protocols/ids.ts'
 import type { Orphan } from '../../../../../storage/files/in-place/held-files.ts'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { ALWAYS_THERE } from '../../../../../storage/files/system/mount.ts'
+import { within } from '../../../common/waits.ts'
 import { baseName, baseOf } from '../files/layers.ts'
 import type { DiskFolders } from './folders.ts'
 import type { Inventory } from './inventory.ts'
 import { rejoinNames } from './rejoin.ts'
 import { basesIn, checkPoolChange } from './pool-change.ts'
+
+/** A merge waits this long to hear whether it has to hurry. */
+const ROOM_ANSWER_MS = 250
 
 export class Background {
   readonly #folders: DiskFolders
@@ -19,6 +23,7 @@ export class Background {
 
   /** The present folders and the orphaned bases at the last check, as one text, so that a change is noticed. */
   #seen = ''
+  #askingForRoom: Promise<boolean[]> | undefined
 
   /** @param settle Brings the disks of a VM whose guest is off into the pool of its spec. */
   constructor(folders: DiskFolders, settle: (vm: VmId) => Promise<void>) {
@@ -32,9 +37,26 @@ export class Background {
     const merged = await this.#inEach((here) => {
       const own = vms.filter((vm) => here.vms.has(vm)).map((vm) => here.setOf('vms', vm))
       const copies = [...here.copies.keys()].map((name) => here.setOf('copies', name))
-      return here.upkeep.mergeNext([...own, ...copies], waiting)
+      return here.upkeep.mergeNext([...own, ...copies], waiting, () => this.#isAnyShort())
     })
     return merged.includes(true)
+  }
+
+  /** A pool that hangs is asked only once, because each question holds a thread. Until it answers, room counts as short. */
+  #isAnyShort(): Promise<boolean> {
+    const isShort = (here: Inventory): Promise<boolean> => {
+      const kinds = ['vms', 'copies'] as const
+      return here.upkeep.isShortOfRoom(
+        kinds.flatMap((kind) => [...here[kind].keys()].map((name) => here.setOf(kind, name))),
+      )
+    }
+    const asking = (this.#askingForRoom ??= this.#inEach(isShort).finally(
+      () => (this.#askingForRoom = undefined),
+    ))
+    return within('a look at the room', ROOM_ANSWER_MS, () => asking).then(
+      (answers) => answers.includes(true),
+      () => true,
+    )
   }
 
   async holdBases(): Promise<void> {

@@ -114,7 +114,8 @@ export class Inventory {
       work: this.work,
       bases: () => this.usedBases(),
       openBase: (image, vm) => this.openBase(vm, image),
-      writeAhead: (manifest) => this.bases.writeAhead(manifest),
+      // Beside an unreadable record no base is deleted, so a move that is cancelled would leave the process that writes it.
+      writeAhead: (manifest) => void (this.hasUnreadable || this.bases.writeAhead(manifest)),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
       inTurn: this.inTurn,
     })

@@ -96,10 +96,9 @@ export class DiskUpkeep {
     return Promise.all(sets.flatMap((set) => set.disks().map((disk, slot) => this.#measure(set, slot, disk))))
   }
 
-  async #measure(set: DiskSet, slot: number, { bytes, layers }: Disk): Promise<Measured> {
+  async #measure(set: DiskSet, slot: number, { bytes }: Disk): Promise<Measured> {
     const path = diskPath(set.folder, slot)
-    const isMerged = layers === undefined || layers.state === 'merged'
-    const frozenBytes = isMerged ? 0 : await writtenBytes(join(set.folder, layerName(slot, layers.number)))
+    const frozenBytes = await frozenBytesOf(set, slot)
     const top = await stat(path).catch(() => undefined)
     const before = this.#seen.get(path) ?? { bytes: 0, coveredBytes: 0, readAt: 0, nextReadMs: 0 }
     const seen = { ...before, bytes: top === undefined ? 0 : writtenBytesIn(top) }
@@ -138,7 +137,7 @@ export class DiskUpkeep {
   async #sealForCapture(set: DiskSet, slot: number, mayStoreDeltas: boolean): Promise<number> {
     const state = set.disks()[slot]?.layers?.state ?? 'merged'
     if (state === 'frozen') return this.#run(set, slot, (merge) => merge.seal())
-    const idle = this.#merge(set, slot, AbortSignal.abort())
+    const idle = this.#merge(set, slot, ABORTED)
     const facts = await idle.facts(await writtenBytes(diskPath(set.folder, slot)))
     // The store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
@@ -158,9 +157,14 @@ export class DiskUpkeep {
    * Merges the overlay that needs it most.
    *
    * @param leaving The names of the disks that are merged only if room is short.
+   * @param isAnyShort Whether some overlay of this host is short of room. It waits for this merge, also if it is in another folder.
    * @returns Whether there was one.
    */
-  async mergeNext(sets: readonly DiskSet[], leaving: ReadonlySet<string>): Promise<boolean> {
+  async mergeNext(
+    sets: readonly DiskSet[],
+    leaving: ReadonlySet<string>,
+    isAnyShort: () => Promise<boolean>,
+  ): Promise<boolean> {
     const paths = new Set(
       sets.flatMap(({ disks, folder }) => disks().map((_, slot) => diskPath(folder, slot))),
     )
@@ -171,9 +175,9 @@ export class DiskUpkeep {
     let failure: unknown
     // The largest overlay goes first. All overlays are urgent on a nearly full disk, and a busy guest must not hold up the others.
     due.sort((a, b) => Number(b.isUrgent) - Number(a.isUrgent) || b.overlayBytes - a.overlayBytes)
-    for (const { set, slot } of due)
+    for (const { isUrgent, set, slot } of due)
       try {
-        const pace = new Pace(() => this.#isPressing(set, sets))
+        const pace = new Pace(async () => isUrgent || this.#isAwaited(set) || isAnyShort())
         await this.#run(set, slot, (merge) => merge.seal(), pace)
         if (await this.#run(set, slot, (merge) => merge.complete(), pace)) return true
       } catch (error) {
@@ -183,11 +187,15 @@ export class DiskUpkeep {
     return false
   }
 
-  /** Whether the merge of `set` must not give way to guests: a capture waits for it, or room is short for one of the overlays. */
-  async #isPressing({ folder, name }: DiskSet, sets: readonly DiskSet[]): Promise<boolean> {
-    if ([...this.#runs].filter((run) => run.name === name).length > 1) return true
+  /** Whether a capture waits for the merge of these disks that is running. */
+  #isAwaited({ name }: DiskSet): boolean {
+    return [...this.#runs].filter((run) => run.name === name).length > 1
+  }
+
+  /** Whether room is short for one of these overlays. A merge that gives way to guests asks this twice a second. */
+  async isShortOfRoom(sets: readonly DiskSet[]): Promise<boolean> {
     const { home } = this.#ports.held.stores.chunks.segmentFiles
-    const spare = Math.min(await spareBytes(folder), await spareBytes(home))
+    const spare = Math.min(await spareBytes(this.#ports.folder), await spareBytes(home))
     const sizes = sets.flatMap((set) => set.disks().map((_, slot) => overlayBytesOf(set, slot)))
     return (await Promise.all(sizes)).some((bytes) => isShortOfRoom(bytes, spare))
   }
@@ -309,6 +317,15 @@ export class DiskUpkeep {
     return new Merge({ name, folder, slot, read, save, alone, signal, pace, onProgress }, this.#ports)
   }
 }
+
+/** The room that a disk's frozen overlay takes while a merge has not ended. */
+async function frozenBytesOf({ disks, folder }: DiskSet, slot: number): Promise<number> {
+  const { number = 0, state = 'merged' } = disks()[slot]?.layers ?? {}
+  return state === 'merged' ? 0 : writtenBytes(join(folder, layerName(slot, number)))
+}
+
+const overlayBytesOf = async (set: DiskSet, slot: number): Promise<number> =>
+  (await frozenBytesOf(set, slot)) + (await writtenBytes(diskPath(set.folder, slot)))
 
 /** QEMU and LevelDB pass on only the text of the system's error. */
 function isLackOfRoom(error: unknown): boolean {
