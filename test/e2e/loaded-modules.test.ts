@@ -76,7 +76,7 @@ const IDLE_PEER: Uses = {
   'node/features/{mesh/{metering,show,signers},vms/{automatic-failover,copy-view,list}}.ts':
     'the names for shell completion',
   'node/features/monitoring/events': 'this test asks for events',
-  'migration/{availability,block-dedup,move,swarm,torrent}':
+  'migration/{availability,block-dedup,hard-compression.ts,move,swarm,torrent}':
     'the rules of node/features/images/store and node/features/moves/host',
   '{migration/{gateway,live,ram},storage/nbd}':
     'ports that are opened at the start; their threads load the rest',

@@ -105,7 +105,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.snapshot.group': { names: ['web', 'db'] },
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'backup.revive': { point: POINT },
-  'replica.offer': { point: POINT },
+  'replica.offer': { point: POINT, step: { after: POINT.id, deltas: [] } },
   'policy.apply': { policy: POLICY },
   'policy.test': { policy: POLICY },
   'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },
