@@ -65,7 +65,10 @@ export class Resolver {
   *resolveWithin(asked: Point, limitMs: number): Routine<ResolvedPoint | undefined> {
     const point = this.#holdings.find(asked)?.point ?? asked
     if (point.chains === undefined) return { point: withoutDeltas(point), isDamaged: false }
-    if (this.#countRunning() >= AT_ONCE && !this.#running.has(point.id)) return void (yield* sleep(TURN_MS))
+    if (this.#countRunning() >= AT_ONCE && !this.#running.has(point.id)) {
+      yield* sleep(TURN_MS)
+      return undefined
+    }
     const work = this.#running.get(point.id) ?? (yield* spawn(this.#resolve(point)))
     this.#running.set(point.id, work)
     const outcome = yield* work.outcomeWithin(limitMs)
