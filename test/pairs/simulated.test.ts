@@ -1,5 +1,6 @@
 /** The pairs of tables.ts on simulated peers: a mesh for each action. test/drills/pairs.test.ts has the same with QEMU. */
 import test from 'ava'
+import type { SimHost } from '../../simulator/host.ts'
 import { coveringCases } from './cases.ts'
 import { play } from './play.ts'
 import { simulated } from './simulated.ts'
@@ -9,8 +10,16 @@ import { longSerial } from '../tier.ts'
 const isLongOnly = (action: string): boolean =>
   /\bmove|^drain./.test(action) && !action.startsWith('live move to another site')
 
+/** A standby drops its copy, and the user data with it, at its next look after the deletion of the VM. */
+const hasDroppedCopies = ({ node }: SimHost): boolean =>
+  node?.context.pairs.copies.all().every(({ vm }) => vm in node.context.agreement.site.state.vms) ?? true
+
 for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
   (isLongOnly(action) ? longSerial : test.serial)(action, async (t) => {
-    const faults = await simulated((stage) => play(stage, cases))
+    const faults = await simulated(async (stage) => {
+      const found = await play(stage, cases)
+      await stage.until('standbys to drop their copies', () => stage.cluster.hosts.every(hasDroppedCopies))
+      return found
+    })
     t.is(faults.length, 0, faults.join('\n'))
   })
