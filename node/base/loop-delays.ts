@@ -35,7 +35,8 @@ export class LoopDelays {
   take(): { mean: number; p99: number; max: number } {
     this.#endPeriod()
     const delays = this.#sinceTaken
-    const taken = { mean: delays.mean / 1e6, p99: delays.percentile(99) / 1e6, max: delays.max / 1e6 }
+    const mean = delays.count === 0 ? 0 : delays.mean
+    const taken = { mean: mean / 1e6, p99: delays.percentile(99) / 1e6, max: delays.max / 1e6 }
     delays.reset()
     return taken
   }
@@ -71,7 +72,7 @@ export class LoopDelays {
   }
 
   #endPeriod(): void {
-    this.#sinceTaken.record(Math.max(1, Math.round(1_000 * this.#thisPeriodMs)))
+    if (this.#thisPeriodMs > 0) this.#sinceTaken.record(Math.ceil(1_000 * this.#thisPeriodMs))
     this.#thisPeriodMs = 0
   }
 
