@@ -78,7 +78,7 @@ export type Ports = {
   readonly host: HostFacts
   readonly power: PowerSwitch
   readonly vitals: () => Vitals
-  /** As in node/base/slowness.ts. */
+  /** Begins to measure how slow this host's CPU is, and returns the function that gives the result (node/base/slowness.ts). */
   readonly watchSlowness: () => () => number
   /** What a bug report needs of this host and this process, as texts by the names of their files. It has no secrets. */
   readonly diagnose?: (profileMs: number, done: Done<Record<string, string>>) => void

@@ -74,7 +74,7 @@ type BlockSource = {
   readonly planned: Map<number, number>
   batchCount: number
   readonly rate: LinkRate
-  /** Only a move has one. */
+  /** Only the download of a move has a pace, which chooses its level of compression. */
   readonly pace: DeltaPace | undefined
   assembledCount: number
   failedCount: number

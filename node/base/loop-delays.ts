@@ -16,7 +16,7 @@ const MINUTE_MS = 60_000
 const MINUTES_KEPT = 5
 
 export class LoopDelays {
-  /** In microseconds. */
+  /** The histogram counts in microseconds. */
   readonly #sinceTaken = createHistogram({ figures: 2 })
   /** The longest delay of each of the last whole minutes, and that of the present minute. */
   #pastMinutesMs: number[] = []

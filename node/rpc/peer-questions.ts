@@ -174,7 +174,7 @@ export const PEER_QUESTIONS = {
       comparedBytes: z.number(),
       /** Of `wireBytes`, chunks that were not compared in time and count as whole. An older peer does not report it. */
       unsureBytes: z.number().optional(),
-      /** Of this host (node/base/slowness.ts). An older peer does not report it. */
+      /** This is the slowness of the answering host (node/base/slowness.ts). An older peer does not report it. */
       slowness: z.number().positive().optional(),
       bytesPerSecond: z.number().nullable(),
     }),

@@ -23,7 +23,7 @@ const hasSockets = ({ arch, machine = 1, runtime }: Spec): boolean =>
 export const cpusMax = (spec: Spec): number | undefined =>
   hasSockets(spec) ? CPU_SOCKETS.find((most) => spec.cpus <= most) : undefined
 
-/** Known only from layout 5 on. */
+/** Returns the number of CPUs with which the guest booted. A spec records that only from layout 5 on. */
 export const bootCpus = ({ cpus, pluggedCpus = 0 }: Spec): number => Math.max(1, cpus - pluggedCpus)
 
 export const bootMemoryMiB = ({ memoryMiB, pluggedMiB = [] }: Spec): number =>

@@ -24,7 +24,7 @@ export type Taps = {
 export const tapDescriptor = (card: number): number => 20 + card
 /** Each queue of a card costs the host a thread and six descriptors, and the guest the buffers of its entries. */
 export const CARD_QUEUES_MAX = 16
-/** One for each queue of a tap. The first is that of `tapDescriptor`. */
+/** Returns a descriptor for each queue of a tap. The first is that of `tapDescriptor`. */
 export const queueDescriptors = (card: number, queues: number): number[] =>
   Array.from({ length: queues }, (_, queue) =>
     queue === 0 ? tapDescriptor(card) : 100 + card * CARD_QUEUES_MAX + queue,

@@ -7,7 +7,7 @@ export type QemuMachine = MachineConfig<DiskFile>
 export type FileAccess = {
   /** The file is read and written past the host's cache. */
   readonly isDirect?: boolean
-  /** Its requests go through io_uring, and not through QEMU's threads. */
+  /** QEMU reads and writes the file through io_uring, and not through its threads. */
   readonly hasRing?: boolean
 }
 

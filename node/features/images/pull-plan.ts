@@ -32,7 +32,7 @@ export const PULL_PLAN = {
 export type ImageCost = {
   /** Over the network, if the link is so slow that blocks are sent. */
   readonly wireBytes: number
-  /** Of them, those of the manifest. */
+  /** The manifest takes this many of the bytes on the wire. */
   readonly manifestBytes: number
   /** Of them, those of chunks that were not compared in time, and count as whole. */
   readonly unsureBytes: number

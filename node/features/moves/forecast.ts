@@ -147,7 +147,7 @@ type Findings = {
   readonly measured: Answer<'move.cost'> & { readonly overlayBytes: number; readonly slowness: number }
   /** Undefined if the move sends no memory. */
   readonly memory: MemoryCost | undefined
-  /** All that the guest has. */
+  /** This is the size of the guest's whole memory. */
   readonly memoryBytes: number
   /** Undefined when the hosts were not connected before. */
   readonly rttMs: number | undefined

@@ -61,7 +61,7 @@ export async function* placesOf(manifest: Manifest, chunks: FileChunkStore): Asy
   }
 }
 
-/** For an image that is still being fetched: only the records of the chunks that the segments have whole. */
+/** Yields only the records of the chunks that the segments have whole. It serves an image that is still being fetched. */
 export async function* presentPlacesOf(manifest: Manifest, chunks: FileChunkStore): AsyncGenerator<Buffer> {
   for await (const wanted of chunksOf(manifest)) {
     const places = await chunks.places(wanted.map(({ id }) => id))

@@ -41,7 +41,7 @@ const MIB = 1024 ** 2
 const JOB_BYTES = 2 * MIB
 /** Changed blocks that wait in memory for the sync of their batch. */
 const BATCH_BYTES = 16 * MIB
-/** Of scattered writes: a few seconds of hashing. */
+/** A batch has at most this many chunks. With scattered writes, hashing them takes a few seconds. */
 const BATCH_CHUNKS = 1_024
 const NOTHING = new Uint8Array(0)
 

@@ -17,7 +17,7 @@ export const layoutFive = {
   cpu: (spec: QemuMachine['spec'], accelerator: Accelerator): string =>
     [layoutFour.cpu(spec), ...(accelerator === 'kvm' ? PARAVIRTUAL.map((each) => `+${each}`) : [])].join(','),
 
-  // As a global it also holds for cards that are plugged in later.
+  // The setting is a global of QEMU, so it also holds for cards that are plugged in later.
   devices: (machine: QemuMachine, paths: MachinePaths): string[] => [
     '-global',
     'virtio-net-device.rx_queue_size=1024',

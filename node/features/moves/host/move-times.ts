@@ -68,9 +68,9 @@ export type MemoryCost = {
   /** Of the pages that are not zeros. */
   readonly usedBytes: number
   readonly wireBytes: number
-  /** Of `wireBytes`, those that may not cross after all. */
+  /** This part of `wireBytes` may not cross after all. */
   readonly unsureBytes: number
-  /** It crosses in QEMU's own stream. */
+  /** The memory crosses in QEMU's own stream. */
   readonly isDirect?: boolean
 }
 const NO_MEMORY: MemoryCost = { usedBytes: 0, wireBytes: 0, unsureBytes: 0 }
@@ -81,14 +81,14 @@ type Terms = {
   readonly unsureBytes?: number | undefined
   readonly comparedBytes?: number
   readonly overlayBytes?: number
-  /** Of the slower host (node/base/slowness.ts). */
+  /** This is the slowness of the slower host (node/base/slowness.ts). */
   readonly slowness?: number
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
   readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
-  /** All that the guest has. */
+  /** This is the size of the guest's whole memory. */
   readonly memoryBytes?: number
   readonly memory?: MemoryCost | undefined
 }
@@ -122,7 +122,7 @@ export function figuresOf(terms: Terms): Figures {
 
 const seconds = (ms: number): number => (ms < 1_000 ? Math.round(ms / 10) / 100 : Math.round(ms / 100) / 10)
 
-/** One figure of a move, in whole numbers. What lowers it is added up as factors, so that it stays above zero. */
+/** Returns the range of one figure of a move, in whole numbers. Errors that lower it are combined as factors, so it stays above zero. */
 function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: number } {
   const likely = moveOf(terms, (unknown) => UNKNOWNS[unknown].likely)[figure]
   if (likely === 0) return { low: 0, likely, high: 0 }

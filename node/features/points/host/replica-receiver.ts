@@ -66,7 +66,7 @@ export class ReplicaReceiver {
   /** Images of unfinished downloads. The next point has most of their chunks, so they stay until it is stored. */
   readonly #abandoned = new Map<VmId, ImageId[]>()
   readonly #resolver: Resolver
-  /** By VM, when the chunks of its newest replica were last looked up, by `uptimeMs`. */
+  /** This map tells for each VM when the chunks of its newest replica were last looked up, by `uptimeMs`. */
   readonly #checkedMs = new Map<VmId, number>()
 
   constructor(ports: ReceiverPorts, holdings: Holdings, resolver: Resolver) {

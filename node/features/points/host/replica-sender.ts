@@ -95,7 +95,7 @@ const AGAIN_MS = 100
 const CONFIRM_MS = 60_000
 /** After this another peer of the site takes over. It may need all data again, so a reboot of the holder is waited for. */
 const CHANGE_HOLDER_MS = 10 * 60_000
-/** After a longer break the newest point is worth hashing. */
+/** A resolved point is offered again for this long. After a longer break the newest point is worth hashing. */
 const UNFINISHED_MS = 5 * 60_000
 /** The offer and its answer may queue behind the data on a slow link. */
 const OFFER_MS = REPLICA_ANSWER_MS + 10_000

@@ -22,7 +22,7 @@ type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' |
 /** `point` has the images of its disks. `isDamaged`: this peer has lost blocks of them. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
-/** Each takes some tens of MiB, and all of them share the cores. The background takes one turn at most, so that a takeover finds one free. */
+/** This many points are resolved at once, each with tens of MiB. The background takes one turn at most, so that a takeover finds one free. */
 const AT_ONCE = 2
 const TURN_MS = 250
 const WAIT_MS = 60_000
@@ -43,7 +43,7 @@ export const POINT_RESOLVING: Loop<{ points: { holdings: Holdings; resolver: Res
 export class Resolver {
   readonly #ports: Ports
   readonly #holdings: Holdings
-  /** By the id of the point. */
+  /** This map has the work in progress, by the id of its point. */
   readonly #running = new Map<string, Branch<ResolvedPoint>>()
   /** The ids of the points that have failed within RETRY_MS. */
   readonly #failed = new Set<string>()

@@ -29,7 +29,7 @@ const FILE_SYSTEMS = {
 const CACHED = new Set([FILE_SYSTEMS.btrfs, FILE_SYSTEMS.zfs, FILE_SYSTEMS.tmpfs])
 /** A file system that hangs with io_uring does so under load, which no probe shows. So only those that are tested get it. */
 const WITH_RING = new Set([FILE_SYSTEMS.ext4, FILE_SYSTEMS.xfs, FILE_SYSTEMS.btrfs])
-/** In earlier kernels the workers of a ring are no threads of its process, so they are not in the guest's control group. */
+/** io_uring needs this kernel. In earlier ones the workers of a ring are not in the guest's control group. */
 const RING_KERNEL_MIN = '5.12'
 /** QEMU opens a file and ends within milliseconds. A host that boots may need seconds. */
 const PROBE_MS = 10_000
@@ -74,7 +74,7 @@ const isRingAllowed = (): boolean =>
   release().localeCompare(RING_KERNEL_MIN, 'en', { numeric: true }) >= 0 &&
   Number(textOf('/proc/sys/kernel/io_uring_disabled')) === 0
 
-/** By program, the answer of its installed version. */
+/** This map remembers for each program whether its installed version has io_uring. */
 const probes = new Map<Tool, { readonly of: string | undefined; readonly hasRing: Promise<boolean> }>()
 
 export async function hasIoUring(program: Tool): Promise<boolean> {
@@ -86,7 +86,7 @@ export async function hasIoUring(program: Tool): Promise<boolean> {
   return hasRing
 }
 
-/** It fails where QEMU was built without io_uring, or where a filter of system calls or a limit of locked memory refuses a ring. */
+/** The probe fails where QEMU was built without io_uring, or where a filter of system calls or a limit of locked memory refuses a ring. */
 async function opensWithRing(program: Tool): Promise<boolean> {
   const file = { driver: 'file', 'node-name': 'probe', filename: process.execPath, 'read-only': true }
   const argv = [

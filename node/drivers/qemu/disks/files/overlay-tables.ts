@@ -75,7 +75,7 @@ export async function addTables(path: string, bytes: number, content: Manifest):
   }
 }
 
-/** It is 0 for a missing file. */
+/** Returns the bytes that were written to an overlay, or 0 if its file is missing or cannot be read. */
 export const writtenBytes = (path: string): Promise<number> => stat(path).then(writtenBytesIn, () => 0)
 
 /** The room that an overlay takes beyond its tables, which follow from the length of the file. */
@@ -98,7 +98,7 @@ function tablesFor(bytes: number, content: Manifest): number[] {
   return tables
 }
 
-/** On a file system without holes, such as exFAT, the clusters would take their full size. */
+/** Tells whether the file system has holes. Without them, as on exFAT, the clusters would take their full size. */
 async function hasHoles(file: FileHandle): Promise<boolean> {
   const { size } = await file.stat()
   await file.truncate(size + TRIAL_BYTES)

@@ -41,7 +41,7 @@ export type DiskSet = {
 /** What the last look found of a top overlay. `coveredBytes` was counted when the file's time of change was `readAt`. */
 type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
 
-/** One disk in one look at the overlays. */
+/** A look at the overlays measures these facts of each disk. */
 type Measured = {
   readonly set: DiskSet
   readonly slot: number
