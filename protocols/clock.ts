@@ -15,5 +15,9 @@ export type Clock = {
   endingOnBeat?(pauseMs: number): number
 }
 
+/** Returns the pause that periodic work takes on this clock. A clock without a beat leaves the pause as it is. */
+export const periodicPauseMs = (clock: Clock, pauseMs: number): number =>
+  clock.endingOnBeat?.(pauseMs) ?? pauseMs
+
 /** A number in [0, 1). Seeded in the simulator. */
 export type Dice = () => number

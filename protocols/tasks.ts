@@ -3,7 +3,7 @@
  *
  * Invariant: after `stop` no timer of a `Tasks` runs, and no callback that it guards is called. So a part needs no flag of its own.
  */
-import type { Clock, Timer } from './clock.ts'
+import { type Clock, periodicPauseMs, type Timer } from './clock.ts'
 import { type Done, ok } from './outcome.ts'
 
 /** Between two looks of `until`. */
@@ -86,7 +86,7 @@ export class Tasks {
   }
 
   #afterPause(pauseMs: number, run: () => void): Timer {
-    return this.after(this.#clock.endingOnBeat?.(pauseMs) ?? pauseMs, run)
+    return this.after(periodicPauseMs(this.#clock, pauseMs), run)
   }
 
   /** The function `until` for a wait of the owner itself: after `stop` it never ends. */

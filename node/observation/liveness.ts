@@ -6,7 +6,7 @@
  *
  * Membership knows nothing of sleep. A peer that the logs call asleep is shown so, is never silent, and has no place at other sites.
  */
-import type { Clock, Dice } from '../../protocols/clock.ts'
+import { type Clock, type Dice, periodicPauseMs } from '../../protocols/clock.ts'
 import { QUIET } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { LOST_MS, MEETING_MS, ON_DEMAND_PEERS_MAX } from '../../protocols/limits.ts'
@@ -91,7 +91,7 @@ export class Liveness {
       if (nowMs - dueMs > TICK_MS) this.#feed({ kind: 'delay', ms: nowMs - dueMs })
       this.#feed({ kind: 'tick', nowMs })
       this.#keep(nowMs)
-      dueMs = nowMs + (clock.endingOnBeat?.(TICK_MS) ?? TICK_MS)
+      dueMs = nowMs + periodicPauseMs(clock, TICK_MS)
     })
   }
 

@@ -4,7 +4,7 @@
  * peer that restarts while it is cut off has the newest known state, and a follower that becomes a member continues
  * with the log it has.
  */
-import type { Clock, Timer } from '../../../protocols/clock.ts'
+import { type Clock, periodicPauseMs, type Timer } from '../../../protocols/clock.ts'
 import { type Failure, GodwitError } from '../../../protocols/errors.ts'
 import type { Candidate } from '../../../protocols/follow/source-choice.ts'
 import * as follower from '../../../protocols/follow/follower.ts'
@@ -278,7 +278,7 @@ class LogFollower {
   #schedule(): void {
     this.#timer?.cancel()
     const { clock } = this.#ports
-    const beatMs = clock.endingOnBeat?.(FOLLOW_BEAT_MS) ?? FOLLOW_BEAT_MS
+    const beatMs = periodicPauseMs(clock, FOLLOW_BEAT_MS)
     const dueMs = Math.min(source.dueMs(this.#source), follower.dueMs(this.#follower))
     // At least 1: a wait below 1 ms is rounded down, and would end before the event is due, again and again.
     const waitMs = Math.max(1, Math.min(beatMs, dueMs - clock.nowMs()))
