@@ -95,14 +95,16 @@ export class ChunkChains {
     )
   }
 
-  /** The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk. */
-  async read(id: ChunkId): Promise<Uint8Array | 'missing' | undefined> {
+  /**
+   * The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk.
+   *
+   * @param packs Without it the chunk is only verified, and its frame is empty.
+   */
+  async read(id: ChunkId, packs = true): Promise<Uint8Array | 'missing' | undefined> {
     const chain = await this.#chainOf(id)
     if (chain === undefined) return 'missing'
     const { frames } = chain
-    const [frame] = frames
-      ? await inWorker('rebuild', { id, chain: frames, packs: true }, buffersOf(frames))
-      : []
+    const [frame] = frames ? await inWorker('rebuild', { id, chain: frames, packs }, buffersOf(frames)) : []
     return frame
   }
 

@@ -357,7 +357,7 @@ class SegmentedChunkStore implements FileChunkStore {
         past = next?.[0] ?? ''
         wrapped = next === undefined
         if (next === undefined) continue
-        const frame = await this.#frameOf(past)
+        const frame = await this.#frameOf(past, { packs: false })
         // Such a patch stays: it is of use again once its base is repaired.
         const isBroken =
           frame === 'missing' &&
@@ -446,10 +446,13 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   /** A damaged chunk is removed from the store, and listed, before this resolves. One that could be rebuilt is read once more. */
-  async #frameOf(id: ChunkId, isRebuilt = false): Promise<Uint8Array | 'missing' | 'damaged'> {
+  async #frameOf(
+    id: ChunkId,
+    { packs = true, isRebuilt = false } = {},
+  ): Promise<Uint8Array | 'missing' | 'damaged'> {
     for (let place = await this.#placeOf(id); place !== undefined;) {
       const frame =
-        place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id)
+        place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id, packs)
       if (frame instanceof Uint8Array || frame === 'missing') return frame
       const now = await this.#placeOf(id)
       if (!isSamePlace(now, place)) {
@@ -464,7 +467,7 @@ class SegmentedChunkStore implements FileChunkStore {
       const isWhole = await (isBaseBad
         ? this.salvage.noteBadBase(id, place)
         : this.salvage.noteBadRecord(id, place))
-      return isWhole && !isRebuilt ? this.#frameOf(id, true) : 'damaged'
+      return isWhole && !isRebuilt ? this.#frameOf(id, { packs, isRebuilt: true }) : 'damaged'
     }
     return 'missing'
   }

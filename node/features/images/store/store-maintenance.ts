@@ -7,7 +7,8 @@
  *                 the whole store was read, and COLLECT_MS passed └──▶ collecting garbage ──▶ resting
  *                 or images were deleted, and COLLECT_SOON_MS passed
  *
- * One of these runs at a time, so maintenance reads at most HOUSEKEEPING_BYTES_PER_SECOND.
+ * One of these runs at a time, so maintenance reads at most HOUSEKEEPING_BYTES_PER_SECOND. A store that takes more than one turn to read
+ * is read once in SCRUB_PASS_MS, unless it is damaged.
  *
  * An image whose damage no peer can repair is tried again every REPAIR_RETRY_MS. Until then the image stays: a job that
  * needs it fetches the missing chunks as well. When a manifest is damaged, it is fetched first, and its damaged chunks
@@ -22,6 +23,7 @@ import {
   HOUSEKEEPING_MS,
   REPAIR_RETRY_MS,
   SCRUB_BYTES,
+  SCRUB_PASS_MS,
 } from '../../../../protocols/limits.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Cost } from '../../../../protocols/move/messages.ts'
@@ -84,6 +86,9 @@ export class StoreMaintenance {
   /** The earliest time to collect what deleted images have left. */
   #collectSoonMs = 0
   #isFailing = false
+  /** When the pass of the scrub began that is in progress between two turns. */
+  #passBeganMs: number | undefined
+  #nextPassMs = 0
 
   constructor(
     ports: Ports,
@@ -100,21 +105,32 @@ export class StoreMaintenance {
 
   *maintain(): Routine {
     this.#ports.tidy?.()
+    const hasPassEnded = yield* this.#scrub()
+    const nowMs = this.#ports.clock.nowMs()
+    const isDaily = hasPassEnded && nowMs >= this.#collectAtMs
+    const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
+    yield* this.#noteDamage()
+    yield* this.#repair()
+    if (this.#damagedChunks > 0) yield* this.#noteDamage()
+    if (isDue) yield* this.#collect(isDaily)
+  }
+
+  /** Reads the next part of the store, unless the next pass is not due yet. Returns whether a pass has ended. */
+  *#scrub(): Routine<boolean> {
+    const { chunks, clock } = this.#ports
+    const nowMs = clock.nowMs()
+    if (this.#passBeganMs === undefined && nowMs < this.#nextPassMs && this.#damagedChunks === 0) return false
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
-    const scrubbed = yield* attempt(waitFor<Scrubbed>((done) => this.#ports.chunks.scrub(part, done)))
+    const scrubbed = yield* attempt(waitFor<Scrubbed>((done) => chunks.scrub(part, done)))
     // A failure is noted once, not every minute.
     if (!scrubbed.ok && !this.#isFailing)
       this.#note('chunks', `reading the store again failed: ${scrubbed.failure.code}`)
     this.#isFailing = !scrubbed.ok
     const { bytes, wrapped } = must(scrubbed)
     this.#counts.grow('godwit_store_scrubbed_bytes_total', bytes)
-    const nowMs = this.#ports.clock.nowMs()
-    const isDaily = wrapped && nowMs >= this.#collectAtMs
-    const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
-    yield* this.#noteDamage()
-    yield* this.#repair()
-    if (this.#damagedChunks > 0) yield* this.#noteDamage()
-    if (isDue) yield* this.#collect(isDaily)
+    if (wrapped && this.#passBeganMs !== undefined) this.#nextPassMs = this.#passBeganMs + SCRUB_PASS_MS
+    this.#passBeganMs = wrapped ? undefined : (this.#passBeganMs ?? nowMs)
+    return wrapped
   }
 
   /** Takes over the damage that the scrub or any other reader has found, also before a restart. */

@@ -8,6 +8,7 @@ import {
   StoreMaintenance,
 } from '../../../../node/features/images/store/store-maintenance.ts'
 import type { Pull } from '../../../../node/features/images/store/downloads.ts'
+import { SCRUB_PASS_MS } from '../../../../protocols/limits.ts'
 import { NO_COST } from '../../../../protocols/move/messages.ts'
 import { ok } from '../../../../protocols/outcome.ts'
 import type { ChunkId } from '../../../../protocols/ids.ts'
@@ -215,4 +216,22 @@ test('after a stop it does nothing', (t) => {
   maintenance.stop()
   stage.world.run(stage.world.nowMs + 5 * MINUTE)
   t.deepEqual(asked, [])
+})
+
+test('a store that takes several turns to read rests between two passes', (t) => {
+  const { stage, peer, maintenance } = scene(3)
+  const scrub = peer.chunks.scrub.bind(peer.chunks)
+  let turns = 0
+  peer.chunks.scrub = (terms, done) => {
+    turns++
+    scrub({ ...terms, bytesMax: peer.chunks.bytes() / 3 }, done)
+  }
+  maintenance.start()
+  stage.world.run(10 * MINUTE)
+  const ofPass = turns
+  t.true(ofPass >= 3 && ofPass <= 4, `${ofPass} turns`)
+  stage.world.run(SCRUB_PASS_MS)
+  t.is(turns, ofPass)
+  stage.world.run(SCRUB_PASS_MS + 15 * MINUTE)
+  t.is(turns, 2 * ofPass)
 })
