@@ -29,7 +29,8 @@ export type DownloadRequest = {
   readonly only?: 'manifest'
   /**
    * An earlier image of the same disk, as for a recovery point. If this peer holds it, the download costs what differs. The new image
-   * is not published in the directory. Only the first request of a download can name one.
+   * is not published in the directory. Only the first request of a download can name one. The blank image stands for none, as for a
+   * delta: such an image is fetched in whole chunks.
    */
   readonly like?: ImageId | undefined
   /** Whether a peer belongs to this site: its chunks are taken before those of other sites. */

@@ -17,6 +17,7 @@ import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import { INDEXES_MAX, PICK_MS, SOURCES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Hello } from '../../protocols/swarm/messages.ts'
+import { BLANK } from '../../storage/images/blank.ts'
 import { isSameSize } from '../../storage/images/changes.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
@@ -77,6 +78,8 @@ export class Download {
   #like: Manifest | undefined
   /** The image belongs to a later point of a disk, whether or not this peer has the earlier one. */
   readonly #isLater: boolean
+  /** The image resembles no other, so it is fetched in whole chunks, and neither end waits for block lists. */
+  readonly #isUnique: boolean
   /** The missing chunks, if there is an earlier image and they are few: then no step reads the whole image. */
   #need: number[] | undefined
   /** When the chunks that are not fetched were looked up. */
@@ -101,6 +104,7 @@ export class Download {
     const ports = guardedPorts(shared, (callback) => this.#guard(callback))
     this.#image = image
     this.#isLater = like !== undefined
+    this.#isUnique = like === BLANK.image
     this.#ports = ports
     this.#callbacks = callbacks
     this.#requests = new DownloadRequests(shared.clock)
@@ -435,7 +439,7 @@ export class Download {
 
   #openBlocks(manifest: Manifest): BlockFetch | undefined {
     const { blocks } = this.#ports
-    if (blocks === undefined) return undefined
+    if (blocks === undefined || this.#isUnique) return undefined
     return new BlockFetch(
       manifest,
       {

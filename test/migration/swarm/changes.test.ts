@@ -3,6 +3,7 @@ import { hash } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
 import { CHUNK_BYTES_MIN, COMPLETE_MS, MANIFEST_GROUP_CHUNKS } from '../../../protocols/limits.ts'
 import { decode, encode, type Hello, type Message, type Piece } from '../../../protocols/swarm/messages.ts'
+import { BLANK } from '../../../storage/images/blank.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { buildManifest, HASH_BYTES } from '../../../storage/images/manifest.ts'
 import {
@@ -175,3 +176,18 @@ for (const isNamed of [true, false])
     t.is(reportOf(t, fetched).matchedBytes, 30 * 4_096)
     t.true(holds(holder, after))
   })
+
+test('an image that resembles no other waits for no block list', (t) => {
+  const [other, delta] = [imageOfBlocks(range(0, 128)), imageOfBlocks(range(200, 328))]
+  const stage = new Stage(4)
+  const peerWith = (id: string, image: Image): Peer =>
+    stage.peer(id, id, [{ image }], undefined, undefined, {
+      blocks: true,
+      unlisted: [image],
+      listsMs: 50_000,
+    })
+  const [host, holder] = [peerWith('host', delta), peerWith('holder', other)]
+  stage.fetch(holder, delta, [host], { like: BLANK.image })
+  stage.world.run(2_000)
+  t.true(holds(holder, delta))
+})
