@@ -161,7 +161,7 @@ async function openAll(
   await rm(folder('scratch'), { recursive: true, force: true })
   await mkdir(folder('scratch'), { recursive: true })
   const reader = qemuImageReader(folder('scratch'))
-  const stores = { chunks, manifests, level: config.store.level }
+  const stores = { chunks, manifests, lists, level: config.store.level }
   const pieces = await PieceHashes.open(folder('gateway/published'), (image) => manifests.has(image))
   const isPublisher = config.torrent.listen !== 'off'
   const images = imageFiles(reader, stores, lists, isPublisher ? pieces : undefined)

@@ -15,7 +15,7 @@ const PERIOD_MS = 10_000
  */
 const FLAGS = [
   { lean: '--no-sparkplug', fast: '--sparkplug', fromBytes: 128 * 1024 },
-  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', fromBytes: 32 * 1024 ** 2 },
+  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', fromBytes: 8 * 1024 ** 2 },
 ] as const
 
 const isLean = FLAGS.every(({ lean }) => process.execArgv.includes(lean))

@@ -458,7 +458,10 @@ export class SimDisks implements Disks {
   *#captureDelta({ base: { chunkBytes }, bytes, merged, point, written }: Disk): Routine<CapturedDisk> {
     const changed = [...written].filter(([index, content]) => point?.written.get(index) !== content)
     const writes = new Map(changed.map(([index, content]) => [index * chunkBytes, content]))
-    const base = merged !== undefined && point?.merged === merged ? { image: merged, bytes } : undefined
+    const base =
+      merged !== undefined && point?.merged === merged
+        ? { image: merged, bytes, earlierDeltas: 0 }
+        : undefined
     const stored = yield* storeWrites(this.#stores, bytes, writes)
     const delta = { bytes: stored.bytes, base }
     return {

@@ -7,7 +7,7 @@
  *
  * Images of recovery points get none: a list takes 1.5 MiB for each GiB, and the next point needs none (bases.ts).
  *
- * An import makes the list itself; this file handles images that came from other peers or from a move, and lost lists.
+ * An import, a merge and the capture for a move make the list themselves. This file handles images from other peers, and lost lists.
  * It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND, unless a
  * download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
  */
@@ -23,21 +23,13 @@ import { Tasks } from '../../protocols/tasks.ts'
 import type { BlockLists, ListDraft } from '../../storage/images/block-lists.ts'
 import type { BlockWork } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
-import { BLOCK_BYTES, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
-import {
-  chunkCount,
-  chunkLength,
-  type Manifest,
-  nextReadable,
-  readableChunkAt,
-} from '../../storage/images/manifest.ts'
+import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
+import { copySharedChunks } from '../../storage/images/list-copy.ts'
+import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../storage/images/manifest.ts'
 import { findSimilar } from './similar-images.ts'
 
 /** Enough to keep both cores busy while frames are read. */
 const LISTING_AT_ONCE = 4
-
-/** Chunks whose fingerprints are copied at once: 256 KiB of a list. */
-const COPIED_CHUNKS = 512
 
 /** Images that are looked at in one turn: a few milliseconds. */
 const SEARCHED_IMAGES = 8_192
@@ -141,26 +133,12 @@ export class ListUpkeep {
   #makeList(manifest: Manifest, similar: Manifest | undefined, done: (listed: boolean) => void): void {
     const draft = this.#ports.lists.draft(manifest.chunkBytes)
     const isCopied = new Uint8Array(chunkCount(manifest))
-    const next = (first: number): void => void this.#ports.clock.after(0, () => copy(first + COPIED_CHUNKS))
-    const copy = (at: number): void => {
-      const first = nextReadable(manifest, at)
-      if (similar === undefined || first >= isCopied.length || this.#tasks.isStopped)
-        return this.#readChunks(manifest, isCopied, draft, done)
-      const shared = sharedChunks(manifest, similar, first)
-      if (shared.length === 0) return next(first)
-      const blocks = manifest.chunkBytes / BLOCK_BYTES
-      this.#ports.lists.read(similar.image, first * blocks, COPIED_CHUNKS * blocks, (read) => {
-        if (!read.ok) return this.#readChunks(manifest, isCopied, draft, done)
-        for (const index of shared) {
-          const from = (index - first) * blocks * FINGERPRINT_BYTES
-          const length = Math.ceil(chunkLength(manifest, index) / BLOCK_BYTES) * FINGERPRINT_BYTES
-          draft.set(index, read.value.subarray(from, from + length))
-          isCopied[index] = 1
-        }
-        next(first)
-      })
-    }
-    copy(0)
+    const readRest = (): void => this.#readChunks(manifest, isCopied, draft, done)
+    if (similar === undefined) return readRest()
+    const pause = (resume: () => void): void =>
+      void this.#ports.clock.after(0, () => (this.#tasks.isStopped ? readRest() : resume()))
+    const onCopied = (index: number): void => void (isCopied[index] = 1)
+    copySharedChunks(this.#ports.lists, { draft, listed: similar, manifest, onCopied, pause }, readRest)
   }
 
   #readChunks(
@@ -205,15 +183,4 @@ export class ListUpkeep {
     }
     next()
   }
-}
-
-/** Chunks from `first` on that both images have at the same place, without zeros. */
-function sharedChunks(manifest: Manifest, other: Manifest, first: number): number[] {
-  const end = Math.min(first + COPIED_CHUNKS, chunkCount(manifest), chunkCount(other))
-  const shared: number[] = []
-  for (let index = first; index < end; index++) {
-    const id = readableChunkAt(manifest, index)
-    if (id !== undefined && id === readableChunkAt(other, index)) shared.push(index)
-  }
-  return shared
 }

@@ -7,6 +7,7 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
+import { roomOf } from '../../storage/files/system/sparse-files.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
@@ -18,8 +19,6 @@ import { CONTENT } from './sink.ts'
 
 /** Long enough for an operator who returns after a week. */
 const ABANDONED_MS = 7 * 24 * 3_600_000
-/** Unit of `blocks` in the result of stat. */
-const BLOCK_BYTES = 512
 
 export class PendingImports {
   readonly folder: string
@@ -50,10 +49,7 @@ export class PendingImports {
       if (this.#isRunning(path) || !existsSync(join(path, CHUNKS))) continue
       // Earlier versions stored the source with its secrets.
       const source = withoutSecrets(await readFile(join(path, SOURCE), 'utf8').catch(() => id))
-      const fileBytes = await stat(join(path, CONTENT)).then(
-        ({ blocks }) => blocks * BLOCK_BYTES,
-        () => 0,
-      )
+      const fileBytes = await stat(join(path, CONTENT)).then(roomOf, () => 0)
       found.push({
         id,
         source,

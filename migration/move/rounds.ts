@@ -10,8 +10,8 @@ import type { Source, SourceEffect } from './source.ts'
 const SMALL_ROUND_BYTES = 1024 ** 2
 /** In this time it changes less than that, once what repeats is left out. */
 const QUIET_S = 60
-/** A round that sends more than this share of the one before shows that the guest writes about as fast as the link carries. */
-const SHRINKING = 0.75
+/** A round that is more than this share of the one before shows that the guest writes about as fast as the link carries. */
+export const SHRINKING = 0.75
 /**
  * What a guest writes during a round of this length is left to the migration stream. After a longer round another one is worth its time: the
  * guest's page cache has what it wrote, and a page is sent as a reference only if a round has brought its block.

@@ -183,12 +183,12 @@ export type CapturedDisk = DiskImage & {
   readonly newBytes: number
   /** About how much of the disk was written on this host. */
   readonly overlayBytes: number
-  /**
-   * Set if `image` is a delta of this size on the previous point of its series (moment.ts). `base` is an image that the disk has had
-   * since that point.
-   */
-  readonly delta?: { readonly bytes: number; readonly base: DiskImage | undefined }
+  /** Set if `image` is a delta of this size on the previous point of its series (moment.ts). */
+  readonly delta?: { readonly bytes: number; readonly base: ChainBase | undefined }
 }
+
+/** An image that a merge has made. The disk has had its content before the last `earlierDeltas` points, and after all earlier ones. */
+export type ChainBase = DiskImage & { readonly earlierDeltas: number }
 
 export type KeptCopyDetails = {
   /** When the disks were archived, by the wall clock. */

@@ -28,10 +28,12 @@ export type Moment = {
   readonly taken?: (taken: Taken) => void
 }
 
-/** `after` is the scheduled point before this one, if the caller can continue from it. */
+/** `after` is the scheduled point before this one, if the caller can continue from it. It has a `step` if it was stored as a delta. */
 export type Series = {
   readonly id: string
-  readonly after?: { readonly id: string; readonly disks: DiskState } | undefined
+  readonly after?:
+    | { readonly id: string; readonly disks: DiskState; readonly step?: object | undefined }
+    | undefined
 }
 
 export type Taken = {

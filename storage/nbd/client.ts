@@ -249,6 +249,11 @@ class Connection {
     const isUnfragmented = request.kind === 'read' && request.isUnfragmented && this.agreed.structured
     const isOneRun = request.kind === 'status' && request.isOneRun
     const flags = (isUnfragmented ? DONT_FRAGMENT : 0) | (isOneRun ? ONE_RUN : 0)
+    // The requests of one turn share a system call, which costs more than reading a block.
+    if (this.#socket.writableCorked === 0) {
+      this.#socket.cork()
+      process.nextTick(() => this.#socket.uncork())
+    }
     this.#socket.write(requestFrame(COMMANDS[request.kind], cookie, position, length, flags))
     if (request.kind === 'write') this.#socket.write(request.content)
   }

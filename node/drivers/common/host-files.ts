@@ -4,19 +4,13 @@ import type { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
+import { roomOf } from '../../../storage/files/system/sparse-files.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 
-/** The unit of `stat().blocks` on every file system. */
-const BLOCK_BYTES = 512
-
 /** What a sparse file takes on the file system; 0 when it does not exist. */
-export const allocatedBytes = (path: string): Promise<number> =>
-  stat(path).then(
-    ({ blocks }) => blocks * BLOCK_BYTES,
-    () => 0,
-  )
+export const allocatedBytes = (path: string): Promise<number> => stat(path).then(roomOf, () => 0)
 
 export const freeBytes = (folder: string): Promise<number> =>
   statfs(folder).then(({ bavail, bsize }) => bavail * bsize)

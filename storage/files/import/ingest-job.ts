@@ -5,6 +5,7 @@
 import { failureOf } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { toPromise } from '../../images/answer-promise.ts'
+import type { BlockLists } from '../../images/block-lists.ts'
 import { LEVEL } from '../../images/chunk-content.ts'
 import type { ChunkStore, ManifestDraft, ManifestStore, NewBase } from '../../images/chunk-store.ts'
 import type { Read } from '../../images/image-reader.ts'
@@ -13,18 +14,16 @@ import type { DiskSize } from '../../images/merkle.ts'
 import { isZeroHash } from '../../images/runs.ts'
 import type { Salvage } from '../chunks/chunk-damage.ts'
 import type { Located } from '../in-place/in-place.ts'
-import type { ChunkAt, Overlaid } from '../in-place/overlaid-chunks.ts'
+import { type ChunkAt, type Overlaid, runsOf } from '../in-place/overlaid-chunks.ts'
 import { type PackPool, withWorker } from '../workers/pack-pool.ts'
 
 export type Stores = {
   readonly chunks: ChunkStore & { readonly salvage?: Salvage }
   readonly manifests: ManifestStore
+  readonly lists?: BlockLists
   /** zstd level for new chunks. */
   readonly level?: number
 }
-
-/** Content of one job of a worker. Each worker has two jobs. */
-export const JOB_BYTES = 2 * 1024 * 1024
 
 export type JobOptions = {
   /** Takes the new chunks in place of the store's `put`: they stay where they were read. */
@@ -166,16 +165,8 @@ type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: nu
 async function readAll(chunks: readonly ChunkAt[], read: Read): Promise<Uint8Array<ArrayBuffer>> {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
   const content = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
-  const parts: { position: number; at: number; length: number }[] = []
-  let at = 0
-  for (const { position, length } of chunks) {
-    const last = parts.at(-1)
-    if (last !== undefined && last.position + last.length === position) last.length += length
-    else parts.push({ position, at, length })
-    at += length
-  }
   await Promise.all(
-    parts.map((part) => read(part.position, content.subarray(part.at, part.at + part.length))),
+    runsOf(chunks).map(({ length, offset, start }) => read(offset, content.subarray(start, start + length))),
   )
   return content
 }

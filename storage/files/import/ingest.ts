@@ -38,8 +38,8 @@ import { fileFailure } from '../system/durable.ts'
 import type { Pace } from '../system/pace.ts'
 import { DamagedChunks, type ReadAround } from './damaged-chunks.ts'
 import { claim, type SourceTerms } from './image-source.ts'
-import { JOB_BYTES, type JobOptions, runJob, type Stores } from './ingest-job.ts'
-import { WORKERS } from '../workers/pack-pool.ts'
+import { type JobOptions, runJob, type Stores } from './ingest-job.ts'
+import { JOB_BYTES, WORKERS } from '../workers/pack-pool.ts'
 import { ingestStream } from './stream-import.ts'
 
 export type { Stores }

@@ -18,8 +18,8 @@ import { type DiskSize, GROUP_CHUNKS, groupChunks, groupCount } from '../../imag
 import type { ByteStream } from './byte-stream.ts'
 import { PARTIAL } from '../system/durable.ts'
 import type { Ingested, ImportOptions } from './ingest.ts'
-import { JOB_BYTES, runJob, type Stores } from './ingest-job.ts'
-import { WORKERS } from '../workers/pack-pool.ts'
+import { runJob, type Stores } from './ingest-job.ts'
+import { JOB_BYTES, WORKERS } from '../workers/pack-pool.ts'
 
 type Given = {
   readonly stream: ByteStream

@@ -20,13 +20,11 @@ import type { Extent } from '../../images/image-reader.ts'
 import { readAt, type ReadPart } from '../system/bad-sectors.ts'
 import { syncFolder } from '../system/durable.ts'
 import { isSameFile } from '../system/same-file.ts'
-import { punchHoles } from '../system/sparse-files.ts'
+import { punchHoles, roomOf } from '../system/sparse-files.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
 import { OverlayFile } from './overlay-file.ts'
 
 const NAME = /^(\d+)\.(?:raw|on-(\d+)\.qcow2)$/
-/** The unit of `stat().blocks`. */
-const BLOCK_BYTES = 512
 
 /** No file has this number. A reference to it says that the chunk is gone. */
 export const NO_FILE = 0
@@ -178,7 +176,7 @@ export class HeldFiles {
         .read(() => stat(file.path))
         .catch((error: NodeJS.ErrnoException) => (mount.isAway ? undefined : ifMissing(undefined)(error)))
       const isPinned = this.#pins.values().some(({ number }) => number === file.number)
-      if (found?.nlink === 1 && !isPinned) orphans.push({ ...file, bytes: found.blocks * BLOCK_BYTES })
+      if (found?.nlink === 1 && !isPinned) orphans.push({ ...file, bytes: roomOf(found) })
     }
     this.orphanBytes = orphans.reduce((sum, { bytes }) => sum + bytes, 0)
     return orphans.toSorted((a, b) => Number(a.under === undefined) - Number(b.under === undefined))

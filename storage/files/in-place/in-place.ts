@@ -33,12 +33,10 @@ import type { Pace } from '../system/pace.ts'
 import type { ChunkAt, Compared, ComparedChunk, Writes } from './overlaid-chunks.ts'
 import { locateChunks } from './overlaid-reads.ts'
 import type { OverlayFile } from './overlay-file.ts'
-import { inWorker, type PackPool, WORKERS } from '../workers/pack-pool.ts'
+import { inWorker, JOB_BYTES, type PackPool, WORKERS } from '../workers/pack-pool.ts'
 import { fileOf, type Place } from '../chunks/segment-frame.ts'
 
 const MIB = 1024 ** 2
-/** A worker compares this much of the disk in one job. */
-const JOB_BYTES = 2 * MIB
 /** Changed blocks that wait in memory for the sync of their batch. */
 const BATCH_BYTES = 16 * MIB
 /** A batch has at most this many chunks. With scattered writes, hashing them takes a few seconds. */

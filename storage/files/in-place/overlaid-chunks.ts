@@ -7,6 +7,7 @@ import { readSync, writeSync } from 'node:fs'
 import { free } from '../../../protocols/buffers.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { chunkIdOf } from '../../images/chunk-content.ts'
+import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES, fingerprintsOf } from '../../images/fingerprint.ts'
 import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
 import { differingRuns, patchOfRuns } from '../../images/patch.ts'
 import { isZeros } from '../../zeros.ts'
@@ -20,7 +21,12 @@ export type Part = Extent & { readonly offset: number | undefined }
 type FileParts = { readonly file: number; readonly parts: readonly Part[] }
 
 /** Tells how to read some chunks into one buffer, one after the other: first the parts of the base, and then those of the overlay. */
-export type Overlaid = { readonly base: FileParts; readonly overlay: FileParts }
+export type Overlaid = {
+  readonly base: FileParts
+  readonly overlay: FileParts
+  /** The fingerprints of the base's parts, if they are known. */
+  readonly baseFingerprints?: Uint8Array | undefined
+}
 
 /** The chunks as the base has them, and with the overlay on top. */
 type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
@@ -53,10 +59,38 @@ export type Compared = {
 /** Each thread keeps this buffer, because the pages of a new one would cost as much as reading into them. */
 let room = Buffer.alloc(0)
 
+/** Returns the reads that put these chunks of a disk into one buffer, one after the other. Neighbouring chunks share a read. */
+export function runsOf(chunks: readonly ChunkAt[]): (Extent & { readonly offset: number })[] {
+  const runs: { start: number; length: number; offset: number }[] = []
+  let start = 0
+  for (const { length, position } of chunks) {
+    const last = runs.at(-1)
+    if (last !== undefined && last.offset + last.length === position) last.length += length
+    else runs.push({ start, length, offset: position })
+    start += length
+  }
+  return runs
+}
+
 /** @throws An error with the code EIO at a bad sector. The caller then reads around it (../system/bad-sectors.ts). */
 export function readOverlaid({ base, overlay }: Overlaid, into: Uint8Array): void {
   readParts(base, into)
   readParts(overlay, into)
+}
+
+/** Returns the fingerprints of what `readOverlaid` has read. Only the blocks of the overlay are hashed, if those of the base are known. */
+export function fingerprintsOfOverlaid(
+  { baseFingerprints, overlay }: Overlaid,
+  content: Uint8Array,
+): Uint8Array {
+  if (baseFingerprints?.length !== blockCount(content.length) * FINGERPRINT_BYTES)
+    return fingerprintsOf(content)
+  for (const { length, start } of overlay.parts) {
+    const first = Math.floor(start / BLOCK_BYTES)
+    const blocks = content.subarray(first * BLOCK_BYTES, blockCount(start + length) * BLOCK_BYTES)
+    baseFingerprints.set(fingerprintsOf(blocks), first * FINGERPRINT_BYTES)
+  }
+  return baseFingerprints
 }
 
 /** Both contents are hashed here, so that no record of the store rests on what a guest's QEMU may have written since the seal. */
@@ -119,7 +153,7 @@ function readParts({ file, parts }: FileParts, into: Uint8Array): void {
 }
 
 /** @returns The number of bytes read, which is less than asked for only at the end of the file. */
-function readFully(file: number, offset: number, into: Uint8Array): number {
+export function readFully(file: number, offset: number, into: Uint8Array): number {
   let done = 0
   while (done < into.length) {
     const bytes = readSync(file, into, done, into.length - done, offset + done)

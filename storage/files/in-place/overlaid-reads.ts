@@ -1,7 +1,7 @@
 /** Looks chunks up in the tables of a frozen overlay, so that a worker thread can read them by itself (overlaid-chunks.ts). */
 import type { FileHandle } from 'node:fs/promises'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
-import type { ChunkAt, Overlaid, Part } from './overlaid-chunks.ts'
+import { type ChunkAt, type Overlaid, type Part, runsOf } from './overlaid-chunks.ts'
 import type { OverlayFile } from './overlay-file.ts'
 
 /**
@@ -15,15 +15,8 @@ export async function locateChunks(
   overlay: OverlayFile,
   chunks: readonly ChunkAt[],
 ): Promise<Overlaid | undefined> {
-  const runs: { start: number; length: number; offset: number }[] = []
-  let bytes = 0
-  for (const { length, position } of chunks) {
-    const last = runs.at(-1)
-    if (last !== undefined && last.offset + last.length === position) last.length += length
-    else runs.push({ start: bytes, length, offset: position })
-    bytes += length
-  }
-  noteBulk(bytes)
+  const runs = runsOf(chunks)
+  noteBulk(runs.reduce((sum, { length }) => sum + length, 0))
   const parts: Part[] = []
   for (const run of runs)
     for await (const piece of overlay.pieces({ start: run.offset, length: run.length })) {

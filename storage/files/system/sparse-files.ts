@@ -4,8 +4,13 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { Extent } from '../../images/image-reader.ts'
 import { lastLine, runToEnd } from '../workers/subprocess.ts'
 
+/** The unit of `stat().blocks` on every file system. */
+const STAT_BLOCK_BYTES = 512
 /** qemu-io takes less than 2 GiB in one command. */
 const HOLE_BYTES_MAX = 1024 ** 3
+
+/** Returns the room that a file takes, which is less than its size if it has holes. */
+export const roomOf = ({ blocks }: { readonly blocks: number }): number => blocks * STAT_BLOCK_BYTES
 
 /**
  * These parts of a file read as zeros afterwards, and take no room where the file system has holes. Not synced. qemu-io

@@ -21,6 +21,8 @@ export type RunTask = <T extends Task>(
 
 /** More threads are faster than the disks of a small site. */
 export const WORKERS = Math.min(availableParallelism(), 8)
+/** A worker reads and hashes this much of a disk in one job. */
+export const JOB_BYTES = 2 * 1024 * 1024
 
 /**
  * Heap limit of a worker, which needs a quarter of it. V8 collects external buffers in proportion to this limit:

@@ -4,13 +4,12 @@
  * (block fingerprints, the hashes of a torrent's pieces) are computed in the same pass.
  */
 import { createHash, hash } from 'node:crypto'
-import { readSync } from 'node:fs'
 import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
 import { chunkIdOf, pack } from '../../images/chunk-content.ts'
 import { encodeDelta } from '../../images/delta.ts'
-import { fingerprintsOf } from '../../images/fingerprint.ts'
+import { blockCount, FINGERPRINT_BYTES, fingerprintsOf } from '../../images/fingerprint.ts'
 import { free } from '../../../protocols/buffers.ts'
 import { CHUNK_FRAME_SLACK } from '../../../protocols/limits.ts'
 import { HASH_BYTES } from '../../images/manifest.ts'
@@ -29,8 +28,11 @@ import {
   compareChunks,
   type Compared,
   type Comparison,
+  fingerprintsOfOverlaid,
   type Overlaid,
+  readFully,
   readOverlaid,
+  runsOf,
   writeBlocks,
   type Writes,
 } from '../in-place/overlaid-chunks.ts'
@@ -121,7 +123,7 @@ const TASKS: Tasks = {
     return {
       hashes,
       ...(scan.fingerprints && {
-        fingerprints: contents.map((chunk, i) => (isEmpty[i] === true ? undefined : fingerprintsOf(chunk))),
+        fingerprints: fingerprintsOfScan(scan, isEmpty),
       }),
       ...(scan.pieces !== undefined && { pieces: piecesOf(scan, scan.pieces) }),
     }
@@ -195,24 +197,21 @@ function contentsOf({ chunks, from }: Scan): Uint8Array[] {
   return chunks.map(({ length }) => content.subarray(at, (at += length)))
 }
 
-/** Reads chunks into `room`, one after the other; neighbouring ones at once. */
-function readAll(file: number, chunks: Scan['chunks']): void {
+function fingerprintsOfScan({ from }: Scan, isEmpty: readonly boolean[]): (Uint8Array | undefined)[] {
+  if (typeof from === 'number' || from instanceof Uint8Array)
+    return contents.map((chunk, i) => (isEmpty[i] === true ? undefined : fingerprintsOf(chunk)))
+  const bytes = contents.reduce((sum, { length }) => sum + length, 0)
+  const all = fingerprintsOfOverlaid(from, room.subarray(0, bytes))
   let at = 0
-  for (let i = 0; i < chunks.length;) {
-    const position = chunks[i]?.position ?? 0
-    let bytes = 0
-    for (; chunks[i]?.position === position + bytes; i++) bytes += chunks[i]?.length ?? 0
-    readWhole(file, room.subarray(at, at + bytes), position)
-    at += bytes
-  }
+  const lists = contents.map(({ length }) => all.subarray(at, (at += blockCount(length) * FINGERPRINT_BYTES)))
+  return lists.map((list, i) => (isEmpty[i] === true ? undefined : list))
 }
 
-function readWhole(file: number, into: Uint8Array, position: number): void {
-  for (let at = 0; at < into.length;) {
-    const read = readSync(file, into, at, into.length - at, position + at)
-    if (read === 0) throw Object.assign(new Error('it became shorter while it was read'), { code: 'EIO' })
-    at += read
-  }
+/** Reads chunks into `room`, one after the other. */
+function readAll(file: number, chunks: Scan['chunks']): void {
+  for (const { length, offset, start } of runsOf(chunks))
+    if (readFully(file, offset, room.subarray(start, start + length)) < length)
+      throw Object.assign(new Error('it became shorter while it was read'), { code: 'EIO' })
 }
 
 /** The scan contains every chunk of these pieces that is not zeros. */

@@ -98,7 +98,8 @@ export class Scene implements AsyncDisposable {
     })
     this.#holder = await mesh.peer('heron', 'hill', {
       folder: join(this.#memory, 'heron'),
-      prefix: ['nice', '-n', '19'],
+      // A peer raises its own priority, which it must not be able to do here.
+      prefix: ['setpriv', '--bounding-set', '-sys_nice', '--inh-caps', '-sys_nice', 'chrt', '--idle', '0'],
     })
     await mesh.form(this.#host, this.#holder)
   }

@@ -55,7 +55,7 @@ export function backingNode([file, ...below]: readonly OpenedFile[]): object | u
   if (file === undefined) return undefined
   const backing = backingNode(below)
   return {
-    driver: file.path.endsWith('.qcow2') ? 'qcow2' : 'raw',
+    ...(file.path.endsWith('.qcow2') ? { driver: 'qcow2', ...L2_CACHE } : { driver: 'raw' }),
     'read-only': true,
     file: { driver: 'file', filename: file.path, ...accessOptions(file) },
     ...(backing && { backing }),

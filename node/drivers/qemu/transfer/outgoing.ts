@@ -8,6 +8,7 @@
  * this file lets it run: it may have been offered.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
+import { SHRINKING } from '../../../../migration/move/rounds.ts'
 import type { MemoryProgress } from '../../../../migration/move/source.ts'
 import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import type { SendOrder } from '../../guest-transfer.ts'
@@ -27,8 +28,6 @@ import { Pauses } from './pauses.ts'
 const ROUND_MS = 1_000
 /** After a round of changed blocks that was this short, the next one may run beside the memory. */
 const CAUGHT_UP_MS = 3_000
-/** A round that takes more than this share of the one before shows that the guest writes about as fast as the link carries. */
-const SHRINKING = 0.75
 const PROGRESS_MS = 1_000
 /** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
 const STILL_MS = 10_000

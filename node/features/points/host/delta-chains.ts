@@ -10,6 +10,7 @@ import type { ImageId } from '../../../../protocols/ids.ts'
 import { contentOf, type Point, type Step, withoutDeltas } from '../../../../protocols/points.ts'
 import { BLANK } from '../../../../storage/images/blank.ts'
 import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
+import type { ChainBase } from '../../../drivers/disks.ts'
 import type { Holding } from './held-points.ts'
 
 type Disks = Pick<Point, 'chains' | 'disks'>
@@ -41,23 +42,25 @@ export function hasRoomForStep(point: Disks): boolean {
 /**
  * Returns the chains of the point that a step leads to.
  *
- * @param bases By slot, an image that the disk had at some time between the two points. A delta applies to that image just as well.
+ * @param bases By slot, an image that the disk has had, at which its chain can begin again.
  */
 export function chainsAfter(
   before: Disks,
   disks: DiskState,
   { deltas }: Step,
-  bases: readonly (DiskImage | undefined)[] = [],
+  bases: readonly (ChainBase | undefined)[] = [],
 ): DiskImage[][] {
   return disks.map((_, slot) => {
     const delta = deltas.find((each) => each.slot === slot)
     if (delta === undefined) return []
-    const base = bases[slot]
-    return [
-      ...(base === undefined ? chainOf(before, slot) : [base]),
-      { image: delta.image, bytes: delta.bytes },
-    ]
+    return [...shortened(chainOf(before, slot), bases[slot]), { image: delta.image, bytes: delta.bytes }]
   })
+}
+
+/** A chain with too few deltas begins at a later image than `base` already. */
+function shortened(chain: DiskState, base: ChainBase | undefined): DiskState {
+  if (base === undefined || base.earlierDeltas >= chain.length) return chain
+  return [{ image: base.image, bytes: base.bytes }, ...chain.slice(chain.length - base.earlierDeltas)]
 }
 
 /** Returns what a peer that holds `earlier` downloads of a point, each image with the one from which it differs least. */

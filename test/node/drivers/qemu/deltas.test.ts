@@ -4,9 +4,11 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { CapturedDisk, Deltas, Resolved } from '../../../../node/drivers/disks.ts'
 import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy.ts'
+import { chainsAfter } from '../../../../node/features/points/host/delta-chains.ts'
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
 import { newUlid } from '../../../../protocols/ids.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import { fingerprintsOf } from '../../../../storage/images/fingerprint.ts'
 import { chunkAt, type Manifest } from '../../../../storage/images/manifest.ts'
 import { noise } from '../../../noise.ts'
 import { folderOf } from '../../../storage/folder.ts'
@@ -29,7 +31,7 @@ const scattered = (seed: number): Write[] =>
 class Series {
   content: Buffer = FIRST
   chain: DiskImage[] = []
-  #last: { id: string; disks: DiskImage[] } | undefined
+  #last: { id: string; disks: DiskImage[]; step: object | undefined } | undefined
   readonly host: HeldHost
   readonly image: string
 
@@ -68,10 +70,11 @@ class Series {
     const [disk] = await toPromise<CapturedDisk[]>((done) => this.host.disks.capture(VM, done, moment))
     const { bytes, delta, image } = disk as CapturedDisk
     if (!isRecorded) return disk as CapturedDisk
-    const start = delta?.base ? [delta.base] : this.chain
-    this.chain = delta ? [...start, { image, bytes: delta.bytes }] : [{ image, bytes }]
+    const step = delta && { after: '', deltas: [{ slot: 0, image, bytes: delta.bytes }] }
+    const before = { disks: [{ image, bytes }], chains: [this.chain] }
+    this.chain = step ? (chainsAfter(before, before.disks, step, [delta.base])[0] ?? []) : before.disks
     for (const each of this.chain) this.host.kept.add(each.image)
-    this.#last = { id, disks: [{ image, bytes }] }
+    this.#last = { id, disks: [{ image, bytes }], step }
     return disk as CapturedDisk
   }
 
@@ -147,6 +150,58 @@ test.serial(
     t.true(await series.isRight())
   },
 )
+
+test.serial('points go on while a merge hashes, and a later chain begins at that merge', async (t) => {
+  const series = await Series.open(t)
+  const { host } = series
+  await series.write(scattered(1))
+  await series.point()
+  const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  const refer = host.chunks.inPlace.refer.bind(host.chunks.inPlace)
+  host.chunks.inPlace.refer = async (...args) => {
+    reached.resolve()
+    await released.promise
+    return refer(...args)
+  }
+  await series.write([2, 3, 4, 5, 6, 7, 8, 9].flatMap(scattered))
+  const merged = host.merge(VM)
+  await reached.promise
+  for (const seed of [2, 11]) {
+    await series.write(scattered(seed).map((write) => ({ ...write, seed: 7 })))
+    t.like(await series.point(), { delta: { base: undefined } })
+  }
+  released.resolve()
+  t.is(await merged, 1)
+  t.true(await series.isRight())
+
+  await series.write(scattered(12))
+  t.is((await series.point()).delta?.base?.earlierDeltas, 2)
+  t.is(series.chain[0]?.image, host.disks.neededImages(VM)[0])
+  t.is(series.chain.length, 4)
+  t.true(await series.isRight())
+})
+
+test.serial('a merge and a capture for a move derive their block lists from the earlier one', async (t) => {
+  const series = await Series.open(t)
+  const { host } = series
+  const draft = host.lists.draft(256 * KIB)
+  for (let at = 0; at < FIRST.length; at += 256 * KIB)
+    draft.set(at / 256 / KIB, fingerprintsOf(FIRST.subarray(at, at + 256 * KIB)))
+  await toPromise((done) => draft.finish({ image: series.image, bytes: FIRST.length }, done))
+  const isListed = async (image = ''): Promise<boolean> => {
+    const list = await toPromise<Uint8Array>((done) => host.lists.read(image, 0, 4_096, done))
+    return Buffer.from(list).equals(fingerprintsOf(series.content))
+  }
+  await series.write([
+    { at: MIB, bytes: 2 * MIB, seed: 2 },
+    { at: 5 * MIB, bytes: 2 * MIB },
+    ...scattered(1).slice(20),
+  ])
+  t.is(await host.merge(VM), 1)
+  t.true(await isListed(host.disks.neededImages(VM)[0]))
+  await series.write(scattered(2).slice(9))
+  t.true(await isListed(await host.point(VM)))
+})
 
 test.serial('dense writes, a few chunks and a new guest get their ids at once', async (t) => {
   const series = await Series.open(t)

@@ -22,8 +22,10 @@ import {
   openChunkStore,
 } from '../../../../storage/files/chunks/chunk-store.ts'
 import { importImage } from '../../../../storage/files/import/ingest.ts'
+import { openBlockLists } from '../../../../storage/files/manifests/block-list-store.ts'
 import { openManifestStore } from '../../../../storage/files/manifests/manifest-store.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import type { BlockLists } from '../../../../storage/images/block-lists.ts'
 import { unpack } from '../../../../storage/images/chunk-content.ts'
 import type { ManifestStore } from '../../../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, chunkLength, type Manifest } from '../../../../storage/images/manifest.ts'
@@ -60,6 +62,7 @@ export class HeldHost {
   readonly folder: string
   readonly chunks: FileChunkStore
   readonly manifests: ManifestStore
+  lists!: BlockLists
   /** Images that stay although no disk needs them. */
   readonly kept = new Set<string>()
   /** By VM, the pool of its spec. */
@@ -79,6 +82,7 @@ export class HeldHost {
     const chunks = must(await openChunkStore(join(folder, 'chunks'), { segmentBytesMax: MIB, ...store }))
     const manifests = must(await openManifestStore(join(folder, 'manifests')))
     const host = new HeldHost(folder, scratch, chunks, manifests)
+    host.lists = must(await openBlockLists(join(folder, 'manifests')))
     chunks.linkWhile?.(() => !isEarlier)
     const runningGuest = async (vm: string) => host.#guests.get(vm)?.access
     host.disks = await openDisks({
@@ -87,6 +91,7 @@ export class HeldHost {
       ...(mergeSizes && { mergeSizes }),
       chunks,
       manifests,
+      lists: host.lists,
       runningGuest,
     })
     host.disks.followPools((vm) => host.wishes.get(vm))

@@ -38,8 +38,9 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   const path = here.stores.chunks.segmentFiles.home
   const isLeaving = kind === 'vms' && (turn === undefined || turn.moment.isLeaving === true)
   const reserve = { path, share: isLeaving ? await reserveOfLeaving(path) : DISK_RESERVE_SHARE }
-  const mayStoreDeltas = turn?.moment.series?.after !== undefined
-  const deltas = mayStoreDeltas
+  const previous = turn?.moment.series?.after
+  const expectsDeltas = previous?.step !== undefined
+  const deltas = previous
     ? { cheapBytes: here.held.sizes.afterBytes * CHEAP_SHARE, spareBytes: await spareBytes(path) }
     : undefined
   const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve, deltas }
@@ -62,7 +63,7 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
     return captured.map((disk, at) => ({ ...disk, newBytes: disk.newBytes + (heldBytes[at] ?? 0) }))
   }
   return here.upkeep
-    .capturing(set, { signal: turn?.signal, mayStoreDeltas }, read)
+    .capturing(set, { signal: turn?.signal, expectsDeltas, mayStoreDeltas: previous !== undefined }, read)
     .catch(async (error: unknown) => {
       // What it has stored would keep guests from writing.
       if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()

@@ -12,6 +12,7 @@ import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
 import { must } from '../../../../../protocols/outcome.ts'
 import { PARTIAL } from '../../../../../storage/files/system/durable.ts'
 import { type ImportOptions, ingestRanges } from '../../../../../storage/files/import/ingest.ts'
+import { ingestListedRanges } from '../../../../../storage/files/import/listed-ingest.ts'
 import type { DeltaStores } from '../../../../../storage/files/deltas/delta-reader.ts'
 import { storeDelta } from '../../../../../storage/files/deltas/deltas.ts'
 import type { ChangedExtents, Read } from '../../../../../storage/images/image-reader.ts'
@@ -141,7 +142,15 @@ async function captureRunning(
   const copies = join(folder, `${vm}.frozen${PARTIAL}`)
   const isBesideMove = place.turn?.moment.isBesideMove === true
   const series = place.turn?.moment.series
-  const terms = { count: disks.length, folder: copies, isBesideMove, series, ...(around && { around }) }
+  const areSealing = disks.map(({ overlays = 1 }) => overlays > 1)
+  const terms = {
+    count: disks.length,
+    folder: copies,
+    isBesideMove,
+    series,
+    areSealing,
+    ...(around && { around }),
+  }
   const frozen = await freezeDisks(guest, terms)
   try {
     const captured: CapturedDisk[] = []
@@ -192,7 +201,7 @@ function ingestDisk(disk: DiskToCapture, frozen: FrozenDisk, place: Place): Prom
     const changes = await changesSinceImage(disk, frozen, stores)
     const stored =
       (await storeAsDelta(disk, frozen, changes, place, options)) ??
-      (await storeAsImage(frozen, changes, stores, options))
+      (await storeAsImage(frozen, changes, place, options))
     return { ...stored, overlayBytes: await writtenBytes(disk.path) }
   })
 }
@@ -237,14 +246,15 @@ async function storeAsDelta(
   })
   if (delta === undefined) return undefined
   // With a second overlay the image is still that of the merge before.
-  const merged = sincePoint.isMerged && overlays === 1 ? { image, bytes } : undefined
+  const earlierDeltas = overlays === 1 ? sincePoint.pointsSinceFreeze : undefined
+  const merged = earlierDeltas === undefined ? undefined : { image, bytes, earlierDeltas }
   return { image: delta.image, bytes, newBytes: delta.bytes, delta: { bytes: delta.bytes, base: merged } }
 }
 
 async function storeAsImage(
   { content }: FrozenDisk,
   changes: Changes,
-  stores: DeltaStores,
+  { stores, turn }: Place,
   { checkRoom, ...options }: Options,
 ): Promise<Stored> {
   // A crash may have come between the growth of a disk and its record.
@@ -253,6 +263,8 @@ async function storeAsImage(
     await checkRoom()
     return readByBlocks((from, part) => content.read(from, part, true), at, into, isReadError)
   }
-  const { manifest, newBytes } = must(await ingestRanges({ bytes, ...changes }, read, stores, options))
+  // The image of a recovery point gets no block list.
+  const ingest = turn === undefined ? ingestListedRanges : ingestRanges
+  const { manifest, newBytes } = must(await ingest({ bytes, ...changes }, read, stores, options))
   return { image: manifest.image, bytes, newBytes }
 }

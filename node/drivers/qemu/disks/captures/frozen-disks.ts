@@ -76,8 +76,8 @@ export type FrozenDisk = {
   readonly content: NbdExport
   /** Blocks that have changed since an earlier image; undefined when there is none. */
   readonly changes: { readonly since: ImageId; readonly extents: Extents } | undefined
-  /** Blocks that have changed since the previous point of a series. `isMerged`: the overlay was frozen for a merge since then. */
-  readonly sincePoint?: { readonly extents: Extents; readonly isMerged: boolean } | undefined
+  /** Blocks that have changed since the previous point of a series. */
+  readonly sincePoint?: (Pick<PointBitmap, 'pointsSinceFreeze'> & { readonly extents: Extents }) | undefined
   /** Blocks that are in so many of the disk's topmost files. */
   readonly written: (files: number) => Extents
 }
@@ -110,13 +110,15 @@ type Terms = {
   /** `keep` also keeps the changes since the image that a move has sent. */
   readonly isBesideMove?: boolean
   readonly series?: Series | undefined
+  /** Tells for each disk whether it has a frozen overlay whose image is not made yet. */
+  readonly areSealing?: readonly boolean[]
   /** Calls `fix`, which sets the moment, once all else is prepared. */
   readonly around?: (fix: () => Promise<void>) => Promise<void>
 }
 
 export async function freezeDisks(
   { qmp, socket, use, lend }: RunningGuest,
-  { count, folder, isBesideMove = false, series, around = (fix) => fix() }: Terms,
+  { count, folder, isBesideMove = false, series, areSealing = [], around = (fix) => fix() }: Terms,
 ): Promise<FrozenDisks> {
   const end = use('a capture of its disks')
   const disks = await releaseDisks(qmp)
@@ -146,7 +148,8 @@ export async function freezeDisks(
     await mkdir(folder, { mode: 0o700 })
     for (const [index, disk] of disks.entries())
       await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
-    const actions = series === undefined ? freezing(disks) : freezingPoint(disks, previous, series)
+    const actions =
+      series === undefined ? freezing(disks) : freezingPoint(disks, previous, series, areSealing)
     await around(async () => void (await qmp.execute('transaction', { actions })))
     const open = await startNbdServer(qmp, socket)
     for (const [slot, { name, since }] of disks.entries()) {
@@ -167,7 +170,10 @@ export async function freezeDisks(
         extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= 1 + files)
       const changes = since === undefined ? undefined : changesOf(content, since)
       const point = previous[index]
-      const sincePoint = point && { extents: changedIn(content, DELTA), isMerged: point.isMerged }
+      const sincePoint = point && {
+        extents: changedIn(content, DELTA),
+        pointsSinceFreeze: point.pointsSinceFreeze,
+      }
       return { content, written, changes, sincePoint }
     }),
     async keep(images) {
@@ -224,8 +230,9 @@ const freezingPoint = (
   disks: readonly Disk[],
   previous: readonly (PointBitmap | undefined)[],
   series: Series,
+  areSealing: readonly boolean[],
 ): Action[] => [
-  ...disks.flatMap(({ top }, slot) => beginningPoint(top, previous[slot], series)),
+  ...disks.flatMap(({ top }, slot) => beginningPoint(top, previous[slot], series, areSealing[slot] === true)),
   ...freezing(disks),
   ...disks.flatMap(({ top }, slot) => (previous[slot] ? copyingChanges(top, previous[slot]) : [])),
 ]

@@ -1,9 +1,9 @@
 /**
  * The bitmaps from which the deltas of scheduled recovery points are made. They note blocks of 4 KiB, and exist only in QEMU's memory:
  *
- *   godwit-point-<id>          what was written since the moment of that point
- *   godwit-point-<id>-merged   the same, and the overlay was frozen for a merge after that moment
- *   godwit-delta               a disabled copy of the previous point's bitmap, which each capture fills again for NBD
+ *   godwit-point-<id>             what was written since the moment of that point
+ *   godwit-point-<id>-merged<n>   the same, and the overlay was frozen for a merge n points ago. No chain begins at that merge yet
+ *   godwit-delta                  a disabled copy of the previous point's bitmap, which each capture fills again for NBD
  *
  * Invariant: the bitmap of a point is never disabled, so it is right however a capture ends. A capture removes all but the one that it
  * continues from. Without that one, as after a restart of the guest, the capture computes the ids of the chunks.
@@ -18,21 +18,37 @@ export const DELTA = 'godwit-delta'
 export const FINE = { granularity: BLOCK_BYTES }
 
 /** The bitmap with the changes of a disk since the previous point. */
-export type PointBitmap = { readonly name: string; readonly isMerged: boolean }
+export type PointBitmap = {
+  readonly name: string
+  /** The number of points that were made since the overlay was frozen. It is undefined once a chain begins at that merge. */
+  readonly pointsSinceFreeze: number | undefined
+}
 
 export function previousBitmap(top: DiskNode, slot: number, { after }: Series): PointBitmap | undefined {
   if (after === undefined || after.disks[slot]?.bytes !== top.image['virtual-size']) return undefined
   const { name } = top['dirty-bitmaps'].find((each) => each.name.startsWith(POINT + after.id)) ?? {}
-  return name === undefined ? undefined : { name, isMerged: name.endsWith(MERGED) }
+  if (name === undefined) return undefined
+  const count = name.split(MERGED)[1]
+  return { name, pointsSinceFreeze: count === undefined ? undefined : Number(count) }
 }
 
-/** These actions go before the moment of the point is fixed, so that a write in between counts as a change since. */
-export function beginningPoint(top: DiskNode, previous: PointBitmap | undefined, { id }: Series): Action[] {
+/**
+ * These actions go before the moment of the point is fixed, so that a write in between counts as a change since.
+ *
+ * @param isSealing The image of the frozen overlay is not made yet, so only a later point can begin a chain there.
+ */
+export function beginningPoint(
+  top: DiskNode,
+  previous: PointBitmap | undefined,
+  { id }: Series,
+  isSealing: boolean,
+): Action[] {
+  const count = isSealing ? previous?.pointsSinceFreeze : undefined
   const node = top['node-name']
   const unused = top['dirty-bitmaps'].filter(({ name }) => name.startsWith(POINT) && name !== previous?.name)
   return [
     ...unused.map(({ name }) => bitmapAction('remove', node, name)),
-    bitmapAction('add', node, POINT + id, FINE),
+    bitmapAction('add', node, POINT + id + (count === undefined ? '' : MERGED + (count + 1)), FINE),
   ]
 }
 
@@ -48,5 +64,5 @@ export function copyingChanges(top: DiskNode, { name }: PointBitmap): Action[] {
 /** The name that a bitmap gets on the new top overlay of a merge, or undefined if it is not that of a point. */
 export function nameAfterFreeze(name: string): string | undefined {
   if (!name.startsWith(POINT)) return undefined
-  return name.endsWith(MERGED) ? name : name + MERGED
+  return `${name.split(MERGED)[0]}${MERGED}0`
 }

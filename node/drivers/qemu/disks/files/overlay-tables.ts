@@ -13,6 +13,7 @@ import type { Stats } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { writeAt } from '../../../../../storage/files/export/export.ts'
+import { roomOf } from '../../../../../storage/files/system/sparse-files.ts'
 import { chunkCount, type Manifest, nextContent } from '../../../../../storage/images/manifest.ts'
 import { spareBytes } from '../../../common/host-files.ts'
 
@@ -33,7 +34,6 @@ const FIRST_TABLES = 4
 const SPARE_SHARE = 1 / 16
 /** A file that grows by this much shows whether its file system has holes. */
 const TRIAL_BYTES = 4 * 1024 ** 2
-const STAT_BLOCK_BYTES = 512
 
 /**
  * Adds the tables for those parts of the disk in which `content` has data. Not synced.
@@ -81,7 +81,7 @@ export const writtenBytes = (path: string): Promise<number> => stat(path).then(w
 /** The room that an overlay takes beyond its tables, which follow from the length of the file. */
 export function writtenBytesIn({ blocks, size }: Stats): number {
   const tableBytes = Math.floor(size / CLUSTER_BYTES) * (ENTRY_BYTES + COUNT_OF_ONE.length)
-  return Math.max(0, blocks * STAT_BLOCK_BYTES - tableBytes)
+  return Math.max(0, roomOf({ blocks }) - tableBytes)
 }
 
 /** The numbers of the L2 tables, ascending. */
@@ -104,7 +104,7 @@ async function hasHoles(file: FileHandle): Promise<boolean> {
   await file.truncate(size + TRIAL_BYTES)
   const { blocks } = await file.stat()
   await file.truncate(size)
-  return blocks * STAT_BLOCK_BYTES < TRIAL_BYTES
+  return roomOf({ blocks }) < TRIAL_BYTES
 }
 
 /** Entries of a table that point to `count` clusters of the file, from the cluster `first` on. */

@@ -26,7 +26,7 @@ import { readAround } from '../../../../../storage/files/system/bad-sectors.ts'
 import type { Pace } from '../../../../../storage/files/system/pace.ts'
 import type { ChunkAt } from '../../../../../storage/files/in-place/overlaid-chunks.ts'
 import { locateChunks } from '../../../../../storage/files/in-place/overlaid-reads.ts'
-import { ingestRanges } from '../../../../../storage/files/import/ingest.ts'
+import { ingestListedRanges } from '../../../../../storage/files/import/listed-ingest.ts'
 import { OverlayFile } from '../../../../../storage/files/in-place/overlay-file.ts'
 import { lastLine, runToEnd } from '../../../../../storage/files/workers/subprocess.ts'
 import { ChunkSet } from '../../../../../storage/images/chunk-set.ts'
@@ -209,7 +209,7 @@ export class Merge {
       held.stores.chunks.inPlace.refer(frozen, chunks)
     const part = { base: await manifestOf(layers.content, held.stores), bytes: overlay.bytes, changed }
     const options = { signal, onProgress, locate, pace, workers: held.workers, ...(isInPlace && { inPlace }) }
-    const ingested = await ingestRanges(part, read, held.stores, options)
+    const ingested = await ingestListedRanges(part, read, held.stores, options)
     if (!ingested.ok) throw new GodwitError(ingested.failure)
     await this.#disk.save({ ...layers, state: 'hashed', content: ingested.value.manifest.image })
     return ingested.value.newBytes

@@ -55,6 +55,9 @@ type Measured = {
   readonly overlayBytes: number
 }
 
+/** `expectsDeltas`: the previous point was stored as deltas, so the guest probably goes on writing scattered blocks. */
+type CaptureTerms = { readonly mayStoreDeltas: boolean; readonly expectsDeltas: boolean }
+
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
   readonly folder: string
   /** The reserve of this folder first, then those of the other file systems on which a merge writes its records. */
@@ -118,25 +121,29 @@ export class DiskUpkeep {
   /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
   async capturing<T>(
     set: DiskSet,
-    {
-      mayStoreDeltas,
-      signal,
-    }: { readonly mayStoreDeltas: boolean; readonly signal: AbortSignal | undefined },
+    { signal, ...terms }: CaptureTerms & { readonly signal: AbortSignal | undefined },
     capture: (newBytes: readonly number[]) => Promise<T>,
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
       // If the seal fails, the capture stores frames, or says why it cannot.
-      const sealed = this.#sealForCapture(set, slot, mayStoreDeltas).catch(() => 0)
+      const sealed = this.#sealForCapture(set, slot, terms).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
     return this.#reading(set.name, () => capture(newBytes))
   }
 
-  /** A delta costs the same however large the overlay is, so its capture leaves the overlay as much room as a busy guest gets. */
-  async #sealForCapture(set: DiskSet, slot: number, mayStoreDeltas: boolean): Promise<number> {
+  /**
+   * A delta costs the same however large the overlay is, so its capture leaves the overlay as much room as a busy guest gets. The seal of a
+   * large disk takes many minutes, so a capture that expects deltas waits for one only if room is short.
+   */
+  async #sealForCapture(
+    set: DiskSet,
+    slot: number,
+    { expectsDeltas, mayStoreDeltas }: CaptureTerms,
+  ): Promise<number> {
     const state = set.disks()[slot]?.layers?.state ?? 'merged'
-    if (state === 'frozen') return this.#run(set, slot, (merge) => merge.seal())
+    if (state === 'frozen' && !expectsDeltas) return this.#run(set, slot, (merge) => merge.seal())
     const idle = this.#merge(set, slot, ABORTED)
     const facts = await idle.facts(await writtenBytes(diskPath(set.folder, slot)))
     // The store may be in another pool.
@@ -145,7 +152,7 @@ export class DiskUpkeep {
       { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: mayStoreDeltas },
       this.#ports.held.sizes,
     )
-    const canMerge = state === 'merged' && (!facts.isShared || mayCopy(facts))
+    const canMerge = state === 'merged' && !expectsDeltas && (!facts.isShared || mayCopy(facts))
     if (need === undefined || (need === 'due' && !canMerge)) return 0
     return this.#run(set, slot, async (merge) => {
       if (merge.state === 'hashed' || merge.state === 'taken') await merge.complete()

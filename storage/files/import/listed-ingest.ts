@@ -1,0 +1,58 @@
+/**
+ * Makes the next image of a disk together with its block list. The chunks that have changed are in memory at that moment, and the
+ * fingerprints of the others are in the list of the earlier image. Reading the new image again for its list would cost several times as
+ * much as making the image.
+ */
+import type { ImageId } from '../../../protocols/ids.ts'
+import { toPromise } from '../../images/answer-promise.ts'
+import type { BlockLists } from '../../images/block-lists.ts'
+import { BLOCK_BYTES, blockCount } from '../../images/fingerprint.ts'
+import { copySharedChunks } from '../../images/list-copy.ts'
+import { type ChunkAt, type Overlaid, runsOf } from '../in-place/overlaid-chunks.ts'
+import type { ReadAround } from './damaged-chunks.ts'
+import { ingestRanges } from './ingest.ts'
+
+/** Works like `ingestRanges`. If no list results, migration/block-dedup/list-upkeep.ts makes one later. */
+export const ingestListedRanges: typeof ingestRanges = async (disk, read, stores, options) => {
+  const { base } = disk
+  const { lists } = stores
+  if (lists?.list().includes(base.image) !== true) return ingestRanges(disk, read, stores, options)
+
+  const draft = lists.draft(base.chunkBytes)
+  let hasBadSector = false
+  const readAndNote: ReadAround = async (position, into) => {
+    const unreadable = await read(position, into)
+    hasBadSector ||= unreadable !== undefined && unreadable.length > 0
+    return unreadable
+  }
+  const onFingerprints = (index: number, fingerprints: Uint8Array): void => draft.set(index, fingerprints)
+  const locate = async (chunks: readonly ChunkAt[]): Promise<Overlaid | undefined> => {
+    const located = await options?.locate?.(chunks)
+    return located && { ...located, baseFingerprints: await readFingerprints(lists, base.image, chunks) }
+  }
+  const ingested = await ingestRanges(disk, readAndNote, stores, { ...options, locate, onFingerprints })
+  if (ingested.ok && !hasBadSector && ingested.value.manifest.image !== base.image) {
+    const { manifest } = ingested.value
+    const copy = { draft, listed: base, manifest, pause: setImmediate }
+    if (await new Promise<boolean>((done) => copySharedChunks(lists, copy, done))) {
+      await new Promise((done) => draft.finish(manifest, done))
+      return ingested
+    }
+  }
+  draft.drop()
+  return ingested
+}
+
+async function readFingerprints(
+  lists: BlockLists,
+  image: ImageId,
+  chunks: readonly ChunkAt[],
+): Promise<Uint8Array | undefined> {
+  const parts = runsOf(chunks).map(({ length, offset }) =>
+    toPromise<Uint8Array>((done) => lists.read(image, offset / BLOCK_BYTES, blockCount(length), done)),
+  )
+  return Promise.all(parts).then(
+    (read) => new Uint8Array(Buffer.concat(read)),
+    () => undefined,
+  )
+}
