@@ -48,7 +48,7 @@ export type Catalog = {
 /** The holder has the point, and keeps it from this site. */
 const DENIALS: ReadonlySet<string> = new Set(['GUESTS_CLOSED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
-/** Well within the timeout of a request. */
+/** `point.read` answers BUSY after this time, well before the request times out. */
 const RESOLVE_ANSWER_MS = 3_000
 
 type OfVm = Catalog & { readonly vm: string }

@@ -57,7 +57,7 @@ export function chainsAfter(
   })
 }
 
-/** A chain with too few deltas begins at a later image than `base` already. */
+/** Begins the chain at `base`. A chain with fewer than `earlierDeltas` deltas already begins at a newer image, and stays unchanged. */
 function shortened(chain: DiskState, base: ChainBase | undefined): DiskState {
   if (base === undefined || base.earlierDeltas >= chain.length) return chain
   return [{ image: base.image, bytes: base.bytes }, ...chain.slice(chain.length - base.earlierDeltas)]

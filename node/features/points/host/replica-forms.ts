@@ -49,7 +49,7 @@ export function* formFrom(
   const joined = steps.length > 1 ? yield* attempt(join(sources, point, steps, keep)) : undefined
   if (fromId !== undefined && joined?.ok && joined.value.every(({ bytes }) => bytes <= DELTA_BYTES_MAX))
     return asStep(point, { after: fromId, deltas: joined.value })
-  const { point: resolved } = yield* sources.resolver.resolve(point)
+  const { point: resolved } = yield* sources.resolver.resolve(point, 'background')
   keep(imagesIn(resolved))
   return { point: resolved }
 }

@@ -288,7 +288,9 @@ export class ReplicaSender {
         const next = yield* attempt(formFrom(sources, point, from, joined))
         if (!next.ok) return this.#fail(stream, next.failure)
         form = next.value
-        if (form.step === undefined) stream.resolved = { id: point.id, atMs: this.#holdings.uptimeMs() }
+        // The time counts from the first offer, so that a point that cannot be delivered gives way to newer points.
+        if (form.step === undefined && stream.resolved?.id !== point.id)
+          stream.resolved = { id: point.id, atMs: this.#holdings.uptimeMs() }
         continue
       }
       if (!answer.ok) return this.#fail(stream, answer.failure)

@@ -22,8 +22,9 @@ type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' |
 /** `point` has the images of its disks. `isDamaged`: this peer has lost blocks of them. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
-/** This many points are resolved at once, each with tens of MiB. The background takes one turn at most, so that a takeover finds one free. */
-const AT_ONCE = 2
+/** Work begins while fewer points than this are being resolved, each with tens of MiB. So a takeover never waits for the background. */
+const AT_ONCE = { urgent: 2, background: 1 }
+type Priority = keyof typeof AT_ONCE
 const TURN_MS = 250
 const WAIT_MS = 60_000
 /** The background leaves a point alone for this long after it has failed, or has turned out damaged. */
@@ -53,19 +54,23 @@ export class Resolver {
     this.#holdings = holdings
   }
 
-  /** This can take minutes. */
-  *resolve(point: Point): Routine<ResolvedPoint> {
+  /** Returns the point with the images of its disks. Hashing them can take minutes. */
+  *resolve(point: Point, priority: Priority = 'urgent'): Routine<ResolvedPoint> {
     for (;;) {
-      const resolved = yield* this.resolveWithin(point, WAIT_MS)
+      const resolved = yield* this.resolveWithin(point, WAIT_MS, priority)
       if (resolved !== undefined) return resolved
     }
   }
 
   /** Returns undefined if the point is not resolved in time. The work goes on, and a further call waits for it. */
-  *resolveWithin(asked: Point, limitMs: number): Routine<ResolvedPoint | undefined> {
+  *resolveWithin(
+    asked: Point,
+    limitMs: number,
+    priority: Priority = 'urgent',
+  ): Routine<ResolvedPoint | undefined> {
     const point = this.#holdings.find(asked)?.point ?? asked
     if (point.chains === undefined) return { point: withoutDeltas(point), isDamaged: false }
-    if (this.#countRunning() >= AT_ONCE && !this.#running.has(point.id)) {
+    if (this.#countRunning() >= AT_ONCE[priority] && !this.#running.has(point.id)) {
       yield* sleep(TURN_MS)
       return undefined
     }
@@ -79,7 +84,7 @@ export class Resolver {
   *resolveNewest(vm: VmId): Routine<Point | undefined> {
     const point = this.#holdings.of(vm).at(-1)?.point
     if (point?.chains === undefined || !this.#isPromising(point)) return point
-    const resolved = yield* attempt(this.resolve(point))
+    const resolved = yield* attempt(this.resolve(point, 'background'))
     return resolved.ok ? resolved.value.point : point
   }
 

@@ -3,7 +3,7 @@ import test from 'ava'
 import { dueToResolve } from '../../../../node/features/points/host/delta-chains.ts'
 import { type Holding, imagesIn } from '../../../../node/features/points/host/holdings.ts'
 import { DELTAS_MAX } from '../../../../protocols/limits.ts'
-import { must, type Outcome } from '../../../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import type { Point } from '../../../../protocols/points.ts'
 import { Runner } from '../../../../node/base/routine.ts'
 import { COUNTER_CHUNK } from '../../../../simulator/guest.ts'
@@ -106,6 +106,22 @@ test('a holder that has lost its replicas gets the images', (t) => {
   mesh.until('a replica', () => mesh.newest('bb-1') !== undefined)
   t.is(mesh.newest('bb-1')?.chains, undefined)
   t.not(mesh.untilReplicated().chains, undefined)
+})
+
+test('a point that cannot be delivered gives way to newer points', (t) => {
+  const mesh = new DeltaMesh()
+  const { rpc } = mesh.context('aa-1')
+  const call = rpc.call.bind(rpc)
+  let stuck: string | undefined
+  rpc.call = (to, method, params, done, ...rest) => {
+    const { point, step } = params as { point: Point; step?: object }
+    if (method !== 'replica.offer' || (stuck ??= point.id) !== point.id)
+      return call(to, method, params, done, ...rest)
+    const refusal = ok({ isStored: false, refusesStep: {} } as never)
+    done(step ? refusal : failed({ code: 'CHUNK_MISSING', image: '', chunks: 1 }))
+  }
+  mesh.run(7 * 60_000)
+  t.true((mesh.newest('bb-1')?.id ?? '') > (stuck ?? 'Z'))
 })
 
 test('chains stay short, and the images of expired points are deleted', (t) => {
