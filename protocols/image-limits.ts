@@ -39,7 +39,7 @@ export const SEGMENT_BYTES_MAX = 256 * 1024 ** 2
 export const HOUSEKEEPING_MS = 60_000
 /** Verified in one run: 100 GiB take 7 h, a terabyte 3 days. */
 export const SCRUB_BYTES = 256 * 1024 ** 2
-/** A larger store than that is read at most once in this time, because reading it costs a tenth of a slow core. */
+/** A store larger than SCRUB_BYTES is scrubbed at most once in this time, because scrubbing costs a tenth of a slow core. */
 export const SCRUB_PASS_MS = 6 * 3_600_000
 /** A twentieth of what a small disk can do, so that guests do not notice. */
 export const HOUSEKEEPING_BYTES_PER_SECOND = 8 * 1024 ** 2

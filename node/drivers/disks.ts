@@ -187,7 +187,7 @@ export type CapturedDisk = DiskImage & {
   readonly delta?: { readonly bytes: number; readonly base: ChainBase | undefined }
 }
 
-/** An image that a merge has made. The disk has had its content before the last `earlierDeltas` points, and after all earlier ones. */
+/** A merge has made this image. Its overlay was frozen `earlierDeltas` points ago, so the deltas of those points apply on top of it. */
 export type ChainBase = DiskImage & { readonly earlierDeltas: number }
 
 export type KeptCopyDetails = {

@@ -3,6 +3,7 @@ import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import type { Step } from '../../protocols/points.ts'
 
 /**
  * Captures of several VMs wait for each other at each of these. `ready`: nothing else works on the disks. `frozen`: the file systems are
@@ -32,7 +33,7 @@ export type Moment = {
 export type Series = {
   readonly id: string
   readonly after?:
-    | { readonly id: string; readonly disks: DiskState; readonly step?: object | undefined }
+    | { readonly id: string; readonly disks: DiskState; readonly step?: Step | undefined }
     | undefined
 }
 

@@ -11,7 +11,7 @@ type Arrival = { readonly atMs: number; readonly bytes: number }
 
 const FILLER = new Uint8Array(FILLER_BYTES)
 
-/** A second of a link of 1 Mbit/s. */
+/** The first part takes one second on a link of 1 Mbit/s. */
 const FIRST_BYTES = 8 * FILLER_BYTES
 /** Each further part asks for what the link has carried in `aimed`. One that has lasted `enough` is the last. */
 const PART_MS = { aimed: 1_200, enough: 700 }

@@ -10,7 +10,7 @@ type ListCopy = {
   readonly listed: Manifest
   readonly manifest: Manifest
   readonly draft: ListDraft
-  /** Called between two parts, so that other work can run. The copy goes on when it calls `resume`. */
+  /** The copy calls `pause` between two parts, so that other work can run, and continues when `pause` calls `resume`. */
   readonly pause: (resume: () => void) => void
   readonly onCopied?: (index: number) => void
 }

@@ -98,7 +98,7 @@ export class ChunkChains {
   /**
    * The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk.
    *
-   * @param packs Without it the chunk is only verified, and its frame is empty.
+   * @param packs If this is false, the chunk is only verified, and the returned frame is empty.
    */
   async read(id: ChunkId, packs = true): Promise<Uint8Array | 'missing' | undefined> {
     const chain = await this.#chainOf(id)

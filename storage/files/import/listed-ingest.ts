@@ -4,19 +4,35 @@
  * much as making the image.
  */
 import type { ImageId } from '../../../protocols/ids.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
 import { toPromise } from '../../images/answer-promise.ts'
 import type { BlockLists } from '../../images/block-lists.ts'
-import { BLOCK_BYTES, blockCount } from '../../images/fingerprint.ts'
+import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../images/fingerprint.ts'
 import { copySharedChunks } from '../../images/list-copy.ts'
+import { dataBytesOf } from '../../images/manifest.ts'
 import { type ChunkAt, type Overlaid, runsOf } from '../in-place/overlaid-chunks.ts'
 import type { ReadAround } from './damaged-chunks.ts'
-import { ingestRanges } from './ingest.ts'
+import { type Ingested, ingestRanges, type Stores } from './ingest.ts'
+
+type Arguments = Required<Parameters<typeof ingestRanges>>
+
+/** A list may take this share of the store's spare room. On a full disk all room is needed for the image itself. */
+const SPARE_SHARE_MAX = 1 / 8
+/** If a smaller share of the data has changed, copying the rest of the list would take longer than making the image. */
+const CHANGED_SHARE_MIN = 1 / 32
 
 /** Works like `ingestRanges`. If no list results, migration/block-dedup/list-upkeep.ts makes one later. */
-export const ingestListedRanges: typeof ingestRanges = async (disk, read, stores, options) => {
+export async function ingestListedRanges(
+  disk: Arguments[0],
+  read: ReadAround,
+  stores: Stores,
+  options: Arguments[3] & { readonly spareBytes: number },
+): Promise<Outcome<Ingested>> {
   const { base } = disk
   const { lists } = stores
-  if (lists?.list().includes(base.image) !== true) return ingestRanges(disk, read, stores, options)
+  const hasRoom = blockCount(disk.bytes) * FINGERPRINT_BYTES <= SPARE_SHARE_MAX * options.spareBytes
+  if (!hasRoom || lists?.list().includes(base.image) !== true)
+    return ingestRanges(disk, read, stores, options)
 
   const draft = lists.draft(base.chunkBytes)
   let hasBadSector = false
@@ -25,13 +41,18 @@ export const ingestListedRanges: typeof ingestRanges = async (disk, read, stores
     hasBadSector ||= unreadable !== undefined && unreadable.length > 0
     return unreadable
   }
-  const onFingerprints = (index: number, fingerprints: Uint8Array): void => draft.set(index, fingerprints)
+  let changedBytes = 0
+  const onFingerprints = (index: number, fingerprints: Uint8Array): void => {
+    changedBytes += base.chunkBytes
+    draft.set(index, fingerprints)
+  }
   const locate = async (chunks: readonly ChunkAt[]): Promise<Overlaid | undefined> => {
-    const located = await options?.locate?.(chunks)
+    const located = await options.locate?.(chunks)
     return located && { ...located, baseFingerprints: await readFingerprints(lists, base.image, chunks) }
   }
   const ingested = await ingestRanges(disk, readAndNote, stores, { ...options, locate, onFingerprints })
-  if (ingested.ok && !hasBadSector && ingested.value.manifest.image !== base.image) {
+  const isWorthCopying = changedBytes >= CHANGED_SHARE_MIN * dataBytesOf(base)
+  if (ingested.ok && isWorthCopying && !hasBadSector && ingested.value.manifest.image !== base.image) {
     const { manifest } = ingested.value
     const copy = { draft, listed: base, manifest, pause: setImmediate }
     if (await new Promise<boolean>((done) => copySharedChunks(lists, copy, done))) {

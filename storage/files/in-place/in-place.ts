@@ -357,7 +357,10 @@ export class InPlace {
     const { chains, checkpoint, damage } = this.#store
     await checkpoint()
     for await (const [id, place] of entriesIn(this.#store))
-      if (files.some(({ number }) => isAt(place, number, position)) && (await chains.read(id)) === undefined)
+      if (
+        files.some(({ number }) => isAt(place, number, position)) &&
+        (await chains.read(id, false)) === undefined
+      )
         await damage.noteBadRecord(id, place)
   }
 

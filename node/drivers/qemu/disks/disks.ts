@@ -180,7 +180,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     foresee(vm, state) {
       const foresee = async (): Promise<void> =>
         folders.on(folders.wished(vm), (here) => here.foresee(vm, state))
-      // It only saves time, and `stage` reports what is wrong.
+      // Writing ahead only saves time, so its failure is ignored. `stage` reports any real fault.
       foresee().catch(() => {})
     },
     unstage: withDone(async (vm: VmId) => {

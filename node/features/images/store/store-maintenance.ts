@@ -86,7 +86,7 @@ export class StoreMaintenance {
   /** The earliest time to collect what deleted images have left. */
   #collectSoonMs = 0
   #isFailing = false
-  /** When the pass of the scrub began that is in progress between two turns. */
+  /** The current pass of the scrub began at this time. The field is undefined between passes. */
   #passBeganMs: number | undefined
   #nextPassMs = 0
 

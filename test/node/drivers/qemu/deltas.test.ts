@@ -7,6 +7,7 @@ import { mergeSizesOf } from '../../../../node/drivers/qemu/disks/merging/policy
 import { chainsAfter } from '../../../../node/features/points/host/delta-chains.ts'
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
 import { newUlid } from '../../../../protocols/ids.ts'
+import type { Step } from '../../../../protocols/points.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { fingerprintsOf } from '../../../../storage/images/fingerprint.ts'
 import { chunkAt, type Manifest } from '../../../../storage/images/manifest.ts'
@@ -31,7 +32,7 @@ const scattered = (seed: number): Write[] =>
 class Series {
   content: Buffer = FIRST
   chain: DiskImage[] = []
-  #last: { id: string; disks: DiskImage[]; step: object | undefined } | undefined
+  #last: { id: string; disks: DiskImage[]; step: Step | undefined } | undefined
   readonly host: HeldHost
   readonly image: string
 
@@ -201,6 +202,10 @@ test.serial('a merge and a capture for a move derive their block lists from the 
   t.true(await isListed(host.disks.neededImages(VM)[0]))
   await series.write(scattered(2).slice(9))
   t.true(await isListed(await host.point(VM)))
+  // A capture of one block does not wait for a copy of the whole list.
+  await series.write(scattered(3).slice(9, 10))
+  const small = await host.point(VM)
+  t.false(host.lists.list().includes(small))
 })
 
 test.serial('dense writes, a few chunks and a new guest get their ids at once', async (t) => {

@@ -39,7 +39,7 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   const isLeaving = kind === 'vms' && (turn === undefined || turn.moment.isLeaving === true)
   const reserve = { path, share: isLeaving ? await reserveOfLeaving(path) : DISK_RESERVE_SHARE }
   const previous = turn?.moment.series?.after
-  const expectsDeltas = previous?.step !== undefined
+  const deltaSlots = previous && (previous.step?.deltas ?? []).map(({ slot }) => slot)
   const deltas = previous
     ? { cheapBytes: here.held.sizes.afterBytes * CHEAP_SHARE, spareBytes: await spareBytes(path) }
     : undefined
@@ -63,7 +63,7 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
     return captured.map((disk, at) => ({ ...disk, newBytes: disk.newBytes + (heldBytes[at] ?? 0) }))
   }
   return here.upkeep
-    .capturing(set, { signal: turn?.signal, expectsDeltas, mayStoreDeltas: previous !== undefined }, read)
+    .capturing(set, { signal: turn?.signal, deltaSlots }, read)
     .catch(async (error: unknown) => {
       // What it has stored would keep guests from writing.
       if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()

@@ -19,7 +19,7 @@ import type { ChangedExtents, Read } from '../../../../../storage/images/image-r
 import type { Manifest } from '../../../../../storage/images/manifest.ts'
 import { chooseDelta, type DeltaTerms } from './delta-choice.ts'
 import { wrongState } from '../../../common/failures.ts'
-import { keepReserve, manifestOf } from '../../../common/host-files.ts'
+import { keepReserve, manifestOf, spareBytes } from '../../../common/host-files.ts'
 import { within } from '../../../common/waits.ts'
 import type { OnProgress } from '../../../common/work.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
@@ -245,7 +245,7 @@ async function storeAsDelta(
     if (!hasBadSector) throw error
   })
   if (delta === undefined) return undefined
-  // With a second overlay the image is still that of the merge before.
+  // While the frozen overlay is not hashed, `image` is still the result of the previous merge.
   const earlierDeltas = overlays === 1 ? sincePoint.pointsSinceFreeze : undefined
   const merged = earlierDeltas === undefined ? undefined : { image, bytes, earlierDeltas }
   return { image: delta.image, bytes, newBytes: delta.bytes, delta: { bytes: delta.bytes, base: merged } }
@@ -254,7 +254,7 @@ async function storeAsDelta(
 async function storeAsImage(
   { content }: FrozenDisk,
   changes: Changes,
-  { stores, turn }: Place,
+  { reserve, stores, turn }: Place,
   { checkRoom, ...options }: Options,
 ): Promise<Stored> {
   // A crash may have come between the growth of a disk and its record.
@@ -263,8 +263,15 @@ async function storeAsImage(
     await checkRoom()
     return readByBlocks((from, part) => content.read(from, part, true), at, into, isReadError)
   }
+  const disk = { bytes, ...changes }
   // The image of a recovery point gets no block list.
-  const ingest = turn === undefined ? ingestListedRanges : ingestRanges
-  const { manifest, newBytes } = must(await ingest({ bytes, ...changes }, read, stores, options))
+  const ingested =
+    turn === undefined && reserve !== undefined
+      ? await ingestListedRanges(disk, read, stores, {
+          ...options,
+          spareBytes: await spareBytes(reserve.path),
+        })
+      : await ingestRanges(disk, read, stores, options)
+  const { manifest, newBytes } = must(ingested)
   return { image: manifest.image, bytes, newBytes }
 }

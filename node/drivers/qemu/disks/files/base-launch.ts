@@ -32,7 +32,7 @@ type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
 export type BaseProcess = {
   /** Resolves when the process answers at its socket. It is ended after a failure. @throws GodwitError */
   started(): Promise<void>
-  /** Tells it the places of the whole image, and resolves when a guest can read. It is ended after a failure. @throws GodwitError */
+  /** Sends the process the places of all chunks, and resolves when a guest can read. A failure kills the process. @throws GodwitError */
   serve(): Promise<void>
   kill(): void
 }

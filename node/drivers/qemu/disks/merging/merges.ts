@@ -209,7 +209,8 @@ export class Merge {
       held.stores.chunks.inPlace.refer(frozen, chunks)
     const part = { base: await manifestOf(layers.content, held.stores), bytes: overlay.bytes, changed }
     const options = { signal, onProgress, locate, pace, workers: held.workers, ...(isInPlace && { inPlace }) }
-    const ingested = await ingestListedRanges(part, read, held.stores, options)
+    const spare = await spareBytes(held.stores.chunks.segmentFiles.home)
+    const ingested = await ingestListedRanges(part, read, held.stores, { ...options, spareBytes: spare })
     if (!ingested.ok) throw new GodwitError(ingested.failure)
     await this.#disk.save({ ...layers, state: 'hashed', content: ingested.value.manifest.image })
     return ingested.value.newBytes

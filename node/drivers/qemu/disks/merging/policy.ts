@@ -31,7 +31,10 @@ const LOOK_MS = 5_000
 const OWN_SHARE = 0.05
 /** The share is larger for a base that other disks use too, because that base has to be copied first. */
 const SHARED_SHARE = 0.5
-/** A guest that keeps writing gets this many times as much, because it often writes the same blocks again, and because a merge of scattered blocks hashes nearly the whole disk. */
+/**
+ * A guest that keeps writing gets this many times as much. It often writes the same blocks again, and a merge of scattered blocks hashes
+ * nearly the whole disk.
+ */
 const BUSY_FACTOR = 5
 /** Room is short when the overlay takes this share of what is spare. */
 const SHORT_SHARE = 0.25

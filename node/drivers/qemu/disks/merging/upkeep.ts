@@ -55,8 +55,14 @@ type Measured = {
   readonly overlayBytes: number
 }
 
-/** `expectsDeltas`: the previous point was stored as deltas, so the guest probably goes on writing scattered blocks. */
-type CaptureTerms = { readonly mayStoreDeltas: boolean; readonly expectsDeltas: boolean }
+type CaptureTerms = {
+  /**
+   * The previous point stored these disks as deltas, so the guest probably goes on writing scattered blocks to them. The list is undefined
+   * for a capture that cannot store deltas.
+   */
+  readonly deltaSlots: readonly number[] | undefined
+  readonly signal: AbortSignal | undefined
+}
 
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
   readonly folder: string
@@ -121,13 +127,13 @@ export class DiskUpkeep {
   /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
   async capturing<T>(
     set: DiskSet,
-    { signal, ...terms }: CaptureTerms & { readonly signal: AbortSignal | undefined },
+    { deltaSlots, signal }: CaptureTerms,
     capture: (newBytes: readonly number[]) => Promise<T>,
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
       // If the seal fails, the capture stores frames, or says why it cannot.
-      const sealed = this.#sealForCapture(set, slot, terms).catch(() => 0)
+      const sealed = this.#sealForCapture(set, slot, deltaSlots).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
     return this.#reading(set.name, () => capture(newBytes))
@@ -137,19 +143,18 @@ export class DiskUpkeep {
    * A delta costs the same however large the overlay is, so its capture leaves the overlay as much room as a busy guest gets. The seal of a
    * large disk takes many minutes, so a capture that expects deltas waits for one only if room is short.
    */
-  async #sealForCapture(
-    set: DiskSet,
-    slot: number,
-    { expectsDeltas, mayStoreDeltas }: CaptureTerms,
-  ): Promise<number> {
+  async #sealForCapture(set: DiskSet, slot: number, deltaSlots: CaptureTerms['deltaSlots']): Promise<number> {
+    const expectsDeltas = deltaSlots?.includes(slot) === true
     const state = set.disks()[slot]?.layers?.state ?? 'merged'
     if (state === 'frozen' && !expectsDeltas) return this.#run(set, slot, (merge) => merge.seal())
     const idle = this.#merge(set, slot, ABORTED)
-    const facts = await idle.facts(await writtenBytes(diskPath(set.folder, slot)))
+    const unhashedBytes =
+      state === 'frozen' ? overlayBytesOf(set, slot) : writtenBytes(diskPath(set.folder, slot))
+    const facts = await idle.facts(await unhashedBytes)
     // The store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
     const need = needOf(
-      { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: mayStoreDeltas },
+      { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: deltaSlots !== undefined },
       this.#ports.held.sizes,
     )
     const canMerge = state === 'merged' && !expectsDeltas && (!facts.isShared || mayCopy(facts))
