@@ -2,12 +2,12 @@
  * The disk of a protected VM under the load of a database, beside a plain qcow2 file (disk/scene.ts). Each commit writes a block of a log
  * and random blocks, and flushes them. The host sends a replica every 30 s, and each case lasts until two merges have ended.
  *
- * At 300 IOPS a guest needs nine minutes to cause a merge. Unless the run is `--full`, that case skips most of this time:
+ * At 300 IOPS a guest needs a quarter of an hour to cause a merge. Unless the run is `--full`, that case skips most of this time:
  *
- *   two points ─▶ fill the overlay at full speed ─▶ wait for the fill's replica ─▶ commit until the merge ends ─▶ fill again …
+ *   three points ─▶ fill the overlay at full speed ─▶ wait for the fill's replica ─▶ commit until the merge ends ─▶ fill again …
  *
  * A fill and the wait after it are not judged. They stand for the time in which the guest would have written as many random blocks, and
- * the peer is charged for that time at its rate during the first two points. So the CPU figure is an estimate, which `--full` checks.
+ * the peer is charged for that time at its rate during the second and third point. So the CPU figure is an estimate, which `--full` checks.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -181,12 +181,14 @@ async function commitWithFills(
   const { ours, timeline } = scene
   const pattern = patternOf(each)
   const hostCpu = (): number => scene.cpuSeconds().host
+  // The first point still compiles the peer's code. Its CPU time counts once, and not for each skipped point.
+  const first = await ours.write(pattern, () => sleep(1_000 * sizes.pointSeconds))
   const cpuAtFirst = hostCpu()
   const steady = await ours.write(pattern, () => sleep(2_000 * sizes.pointSeconds))
   const cpuPerCommit = (hostCpu() - cpuAtFirst) / steady.length
-  timeline.note(`the first two points took ${(1_000 * cpuPerCommit).toFixed(2)} ms of CPU for each commit`)
+  timeline.note(`the next two points took ${(1_000 * cpuPerCommit).toFixed(2)} ms of CPU for each commit`)
   const randomBytesPerCommit = pattern.randomBlocks * BLOCK_BYTES
-  const parts = [steady]
+  const parts = [first, steady]
   const fills: Fill[] = []
   while (timeline.merges < lastMerge) {
     const next = timeline.merges + 1

@@ -26,6 +26,7 @@ import { inFolder } from './swarm/setting.ts'
 const MIB = 1024 ** 2
 const RTT_MS = 80
 const FORMS = ['usual', 'best'] as const
+type Form = (typeof FORMS)[number]
 /** While images are copied to where they are before the moves. */
 const PREPARING_MBIT = 500
 const IDLE_MS = { full: 30_000, quick: 5_000 }
@@ -76,10 +77,13 @@ export const migrate: Bench = async (options) => {
   const rows: Row[] = []
   const notes = [`${qemu}, TCG; netns+${means.kind}, ${RTT_MS} ms`]
   for (const subject of quick ? QUICK : full ? [...SUBJECTS, ...MORE] : SUBJECTS) {
-    const rates = subject.rates.filter((rate) => caseOf(rate, subject).startsWith(only))
+    const isChosen = (rate: number, form: Form): boolean =>
+      `${caseOf(rate, subject)}, ${form}`.startsWith(only)
+    const rates = subject.rates.filter((rate) => FORMS.some((form) => isChosen(rate, form)))
+    const forms = FORMS.filter((form) => rates.some((rate) => isChosen(rate, form)))
     if (rates.length === 0) continue
     const run = await inFolder((folder) =>
-      measure({ ...subject, rates }, folder, { idleMs: quick ? IDLE_MS.quick : IDLE_MS.full, print }),
+      measure({ ...subject, rates }, folder, { forms, idleMs: quick ? IDLE_MS.quick : IDLE_MS.full, print }),
     )
     rows.push(...run.rows)
     notes.push(...run.notes)
@@ -121,7 +125,11 @@ type Measured = { readonly rows: Row[]; readonly notes: string[] }
 async function measure(
   subject: Subject,
   folder: string,
-  { idleMs, print }: { readonly idleMs: number; readonly print: (line: string) => void },
+  {
+    forms,
+    idleMs,
+    print,
+  }: { readonly forms: readonly Form[]; readonly idleMs: number; readonly print: (line: string) => void },
 ): Promise<Measured> {
   const { name, rates } = subject
   const guest = await subject.guest(folder)
@@ -137,7 +145,7 @@ async function measure(
     const theirs = new Map<string, StockMove>()
     for (const rate of rates) {
       await stockLab.set({ rateMbit: rate })
-      for (const form of FORMS) {
+      for (const form of forms) {
         const move = await stock.move(form)
         theirs.set(`${rate} ${form}`, move)
         print(`${caseOf(rate, subject)}: stock QEMU, ${form}: ${described(move)}`)
@@ -158,6 +166,7 @@ async function measure(
       const about = caseOf(rate, subject)
       print(`${about}: godwit: ${described(there)}, back ${described(back)}`)
       print(`${about}: godwit had predicted ${predicted(there)}, back ${predicted(back)}`)
+      print(`${about}: godwit's phases: ${there.phases}`)
       const ranges = new ForecastCount(print)
       ranges.add('there', there)
       ranges.add('back', back)
@@ -165,7 +174,7 @@ async function measure(
       if (there.beats.hasBooted)
         result.notes.push(`${about}: godwit shut the guest down: ${there.job.result['powered off'] ?? ''}`)
       const isGoal = rate === GOAL_MBIT && guest.userData !== undefined
-      for (const form of FORMS) {
+      for (const form of forms) {
         const move = theirs.get(`${rate} ${form}`) as StockMove
         result.rows.push(...compared(`${about}, ${form}`, there, move, isGoal ? GOALS[form] : undefined))
         if (move.isBound) result.notes.push(`${about}, ${form}: stock QEMU was stopped after 10 minutes`)

@@ -24,7 +24,7 @@ const MIB = 1024 ** 2
 const QEMU = 'qemu-system-x86_64'
 const LIMIT_MS = 900_000
 /** The device holds both disks, overlays and points, and must have so much to spare that no merge is urgent. */
-const DEVICE_PER_DATA = 5
+const DEVICE_PER_DATA = 12
 /** The instructions `cli`, `hlt` and a jump back. The guest takes no CPU time and writes nothing. */
 const HALT = Buffer.from([0xfa, 0xf4, 0xeb, 0xfd])
 const TICKS_PER_SECOND = 100

@@ -19,7 +19,8 @@ export type Beats = {
   readonly hasBooted: boolean
 }
 
-const LOOK_MS = 1
+/** A look every millisecond would take a tenth of a slow core from the move that is measured. */
+const LOOK_MS = 4
 const READ_BYTES = 64 * 1024
 /** Before all that runs beside it. */
 const PRIORITY = -15

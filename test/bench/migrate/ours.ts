@@ -34,6 +34,8 @@ export type Vm = { readonly name: string; readonly id: string; readonly guest: G
 
 /** Longer than any first move of these guests over the slowest link. */
 const MOVE_MS = 60 * 60_000
+/** With the pause of `until`, a job is polled about as often as by `godwit vm move`. Each question costs the source CPU time. */
+const POLL_MS = 150
 const IMPORT_MS = 20 * 60_000
 /** After a cold move a server under TCG takes minutes to its first beat. */
 const BOOT_MS = 15 * 60_000
@@ -241,6 +243,7 @@ export class Ours {
     await until(
       `${method} to end`,
       async () => {
+        await sleep(POLL_MS)
         view = await this.#mesh.ask<JobView>(peer, 'job.show', { name: job })
         await see(view)
         return view.state !== 'running'
