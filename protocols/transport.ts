@@ -126,6 +126,8 @@ export type Channel = {
   limit(bucket: Bucket): void
   /** Counts its further bytes under this purpose, instead of that of its protocol. Absent where a channel has only one use. */
   countAs?(purpose: Purpose): void
+  /** While this channel is open, bulk to its peer is not paced by the link's delay. Caps still hold, and queues stay bounded. */
+  stopPacing?(): void
   /** Bytes on the wire, with framing, without encryption and TCP. */
   sentBytes(): number
   receivedBytes(): number

@@ -58,7 +58,7 @@ type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined
 
 export type MigrationStreams = {
   /** What these pages of the guest would take in a migration stream, by the images and by what both ends remember of an earlier one. */
-  estimateMemory(order: Omit<StreamOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
+  estimateMemory(order: Omit<StreamOrder, 'm'>, pages: Promise<Uint8Array>): Promise<MemoryShares>
   /** A migration stream of these images is about to be opened, when the destination has started its machine. */
   prepare(order: Omit<StreamOrder, 'm'>): void
   open(order: StreamOrder): OutgoingStream

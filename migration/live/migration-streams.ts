@@ -95,7 +95,7 @@ export function openMigrationStreams(
       // QEMU's own stream compresses as well, but refers to nothing.
       const known = order.isDirect === true ? undefined : knownAt(order)
       const encoder = await openEncoder(order, MIGRATION_STREAM_VERSIONS_BYTES_MAX, known)
-      return encoder.estimateMemory(pages).finally(() => encoder.close())
+      return pages.then((read) => encoder.estimateMemory(read)).finally(() => encoder.close())
     },
     prepare(order) {
       const known = knownAt(order)

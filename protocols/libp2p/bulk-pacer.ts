@@ -158,7 +158,7 @@ export class BulkPacer {
       const { sendRate, reportedMs } = trafficOf(this.#link, peer)
       setRate(receiver.share, sendRate, nowMs)
       const isSilent = nowMs > Math.max(reportedMs, receiver.sinceMs) + SILENT_MS
-      shaper.pace(peer, isSilent || shaper.flow(peer).wideChannels > 0 ? UNPACED : receiver.buckets)
+      shaper.pace(peer, isSilent || shaper.flow(peer).unpacedChannels > 0 ? UNPACED : receiver.buckets)
       if (nowMs < receiver.sinceMs + MEASURE_AGAIN_MS) this.measure(peer, MEASURE_TIMEOUT_MS, () => {})
     }
     for (let n = 0; n < Math.min(PULSES_PER_UPDATE, paced.length); n++)

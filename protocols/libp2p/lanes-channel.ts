@@ -44,7 +44,7 @@ type Options = {
     /** Undefined: its queue needs no limit. */
     link(): Link | undefined
     invite(): void
-    readonly flow: Pick<Flow, 'pacing' | 'wideChannels'>
+    readonly flow: Pick<Flow, 'pacing' | 'unpacedChannels'>
   }
 }
 
@@ -74,7 +74,8 @@ export class LanesChannel implements Channel {
    */
   #wholeBytesMax: number
   #measuring = false
-  #isWide = false
+  #isUnpaced = false
+  #mayBePaced = true
   /** In the current measurement: how often the lanes were filled, and how often frames were left waiting. */
   #fills = 0
   #fillsLeftWaiting = 0
@@ -161,17 +162,22 @@ export class LanesChannel implements Channel {
     )
   }
 
+  stopPacing(): void {
+    this.#mayBePaced = false
+    this.#setUnpaced(!this.#closed)
+  }
+
   /** A channel with several lanes is not paced (bulk-pacer.ts): that would hide what they bring. */
-  #setWide(isWide: boolean): void {
+  #setUnpaced(isUnpaced: boolean): void {
     const { widen } = this.#options
-    if (widen !== undefined && isWide !== this.#isWide) widen.flow.wideChannels += isWide ? 1 : -1
-    this.#isWide = isWide
+    if (widen !== undefined && isUnpaced !== this.#isUnpaced) widen.flow.unpacedChannels += isUnpaced ? 1 : -1
+    this.#isUnpaced = isUnpaced
   }
 
   #end(): void {
     if (this.#closed) return
     this.#closed = true
-    this.#setWide(false)
+    this.#setUnpaced(false)
     // In a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => this.#closeHandlers.splice(0).forEach((handler) => handler()))
     this.#readEarly()
@@ -257,7 +263,7 @@ export class LanesChannel implements Channel {
       minRttMs = trip.minRttMs
       updateLaneCount(this.#laneCount, { speed, tookMs, isCapped, ...trip })
       const { lanes } = this.#laneCount
-      this.#setWide(lanes > 1)
+      this.#setUnpaced(lanes > 1 || !this.#mayBePaced)
       for (let each = this.#lanes.length; each < lanes; each++) widen.invite()
       // The next measurement begins once they are open.
       for (let trips = 0; trips < OPEN_TRIPS_MAX && this.#lanes.length < lanes; trips++) await rest(minRttMs)

@@ -15,8 +15,8 @@ export type Flow = {
   /** What bulk-pacer.ts allows to be sent. */
   pacing: readonly Bucket[]
   openChannels: number
-  /** Of those, the ones with several lanes: they limit their queue themselves, and are not paced. */
-  wideChannels: number
+  /** This many open channels have several lanes, or test the link's speed. They limit their queue themselves. */
+  unpacedChannels: number
   sentMs: number
   sentBytes: number
   readMs: number
@@ -55,7 +55,7 @@ export class Shaper {
       flow = {
         pacing: [],
         openChannels: 0,
-        wideChannels: 0,
+        unpacedChannels: 0,
         sentMs: -Infinity,
         sentBytes: 0,
         readMs: -Infinity,

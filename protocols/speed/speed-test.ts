@@ -1,8 +1,10 @@
-/** Both ends of a test of a link's speed (messages.ts). It is bulk traffic: it keeps to caps, and gives way to Raft. */
+/** Both ends of a test of a link's speed (messages.ts). It is bulk traffic: it keeps to caps, and to a short queue. */
 import type { Clock } from '../clock.ts'
 import { failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import { SPEED_TEST_BYTES, SPEED_TEST_MS } from '../limits.ts'
+import type { Done } from '../outcome.ts'
+import { all, orAfter } from '../tasks.ts'
 import type { Channel, Transport } from '../transport.ts'
 import { FILLER_BYTES, PROTOCOL, speedAsk } from './messages.ts'
 
@@ -13,16 +15,23 @@ const FILLER = new Uint8Array(FILLER_BYTES)
 
 /** The first part takes one second on a link of 1 Mbit/s. */
 const FIRST_BYTES = 8 * FILLER_BYTES
-/** Each further part asks for what the link has carried in `aimed`. One that has lasted `enough` is the last. */
-const PART_MS = { aimed: 1_200, enough: 700 }
+/** Each further part asks for what the link has carried in `aimed`. A part that has lasted `enough` is the last. */
+const PART_MS = { aimed: 2_000, enough: 900 }
 /** A part is this many times as large as the one before. So there are at most six, and a burst does not mislead the test far. */
 const GROWTH = { least: 3, most: 32 }
+/** A new TCP connection of a busy host may stay at a third of the link's rate for longer than the test lasts. So large parts use several. */
+const CHANNELS_MAX = 4
+/** The speed is measured over spans of this length. Frames that are less than BURST_MS apart were read at once. */
+const SPAN_MS = 500
+const BURST_MS = 3
 
 export function serveSpeedTests(transport: Transport): void {
   transport.serve(PROTOCOL, { channel: (_, channel) => fill(transport, channel) })
 }
 
 function fill(transport: Transport, channel: Channel): void {
+  // Pacing takes the delays of a busy host for a queue, and needs longer to recover than the test lasts.
+  channel.stopPacing?.()
   let left: number | undefined
   const send = (): void => {
     for (let hasRoom = true; hasRoom && left !== undefined && left > 0; left -= FILLER_BYTES)
@@ -54,7 +63,8 @@ export function testSpeed(
 ): void {
   const test = (bytes: number, earlier?: number): void =>
     receivePart(ports, from, bytes, (arrivals) => {
-      const [first, last, speed] = [arrivals[0], arrivals.at(-1), speedOf(arrivals) ?? earlier]
+      const [first, last] = [arrivals[0], arrivals.at(-1)]
+      const speed = speedOf(arrivals) ?? earlier
       if (first === undefined || last === undefined || last.bytes < bytes) return done(speed)
       if (bytes === SPEED_TEST_BYTES || last.atMs - first.atMs >= PART_MS.enough) return done(speed)
       const aimed = Math.max(GROWTH.least * bytes, ((speed ?? Infinity) * PART_MS.aimed) / 1_000)
@@ -69,27 +79,52 @@ function receivePart(
   askedBytes: number,
   done: (arrivals: readonly Arrival[]) => void,
 ): void {
-  transport.open(from, PROTOCOL, (opened) => {
-    if (!opened.ok) return done([])
-    const channel = opened.value
+  const open = (_: unknown, next: Done<Channel>): void => transport.open(from, PROTOCOL, next)
+  const count = Math.min(CHANNELS_MAX, Math.floor(askedBytes / FIRST_BYTES))
+  all(Array.from({ length: count }), open, (opened) => {
+    const channels = opened.flatMap((each) => (each.ok ? [each.value] : []))
+    const shareBytes = Math.ceil(askedBytes / channels.length)
     const arrivals: Arrival[] = []
-    const timer = clock.after(SPEED_TEST_MS, () => channel.close())
-    channel.onFrame((frame) => {
-      const bytes = (arrivals.at(-1)?.bytes ?? 0) + frame.length
-      arrivals.push({ atMs: clock.nowMs(), bytes })
-      if (bytes >= askedBytes) channel.close()
-    })
-    channel.onClose(() => {
-      timer.cancel()
-      done(arrivals)
-    })
-    channel.send(speedAsk.encode({ bytes: askedBytes }))
+    const receive = (channel: Channel, closed: () => void): void => {
+      let leftBytes = shareBytes
+      const end = (): void => {
+        channel.close()
+        closed()
+      }
+      channel.onFrame(({ length }) => {
+        arrivals.push({ atMs: clock.nowMs(), bytes: (arrivals.at(-1)?.bytes ?? 0) + length })
+        leftBytes -= length
+        if (leftBytes <= 0) channel.close()
+      })
+      // The channel may have closed while the others were opened, so the deadline does not wait for that event.
+      channel.onClose(orAfter(clock, SPEED_TEST_MS, end, closed))
+      channel.send(speedAsk.encode({ bytes: shareBytes }))
+    }
+    all(channels, receive, () => done(arrivals))
   })
 }
 
-/** Of the second half of the bytes, because TCP starts slowly. */
-function speedOf(arrivals: readonly Arrival[]): number | undefined {
-  const [middle, last] = [arrivals[arrivals.length >> 1], arrivals.at(-1)]
-  if (middle === undefined || last === undefined || last.atMs <= middle.atMs) return undefined
-  return ((last.bytes - middle.bytes) * 1_000) / (last.atMs - middle.atMs)
+/**
+ * A busy host stops the flow now and then, so the best span of the part counts. The first third of the bytes does not, because TCP starts
+ * slowly and a cap allows a burst.
+ */
+export function speedOf(part: readonly Arrival[]): number | undefined {
+  const arrivals = part.slice(Math.floor(part.length / 3))
+  const speeds = arrivals.flatMap((first, at) => {
+    // Frames that are read at once have arrived earlier, so a span begins only with the last of them.
+    const isLastOfBurst = (arrivals[at + 1]?.atMs ?? 0) - first.atMs >= BURST_MS
+    return isLastOfBurst
+      ? speedBetween(
+          first,
+          arrivals.find(({ atMs }) => atMs >= first.atMs + SPAN_MS),
+        )
+      : []
+  })
+  speeds.push(...speedBetween(arrivals[0], arrivals.at(-1)))
+  return speeds.length === 0 ? undefined : Math.max(...speeds)
+}
+
+function speedBetween(first: Arrival | undefined, last: Arrival | undefined): number[] {
+  if (first === undefined || last === undefined || last.atMs <= first.atMs) return []
+  return [((last.bytes - first.bytes) * 1_000) / (last.atMs - first.atMs)]
 }

@@ -37,9 +37,10 @@ export function openGuestTransfer(
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
         const arch = archOfMachine(hypervisor.engineOf(vm)?.machine)
-        const listed = whenListed && new Promise<void>(whenListed)
-        const pages = await sampleMemory(access.qmp, memoryBytes, arch)
-        await listed
+        // The encoder opens while the pages are read, and then reports a failure to read them.
+        const pages = sampleMemory(access.qmp, memoryBytes, arch)
+        pages.catch(() => {})
+        if (whenListed !== undefined) await new Promise<void>(whenListed)
         return migrationStreams.estimateMemory({ vm, peer, ...order }, pages)
       }
       answer(estimateMemory(), done)

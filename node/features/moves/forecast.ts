@@ -3,8 +3,9 @@
  *
  * An operator waits, so what can be measured side by side is, and only samples are compared:
  *
- *   the source captures the disks, which the move needs too ─┬─▶ it samples the guest's memory ──────────────────────────────┬─▶ figures
- *   the destination tests the link, for a live move ─────────┴─▶ it compares the images with what it and its neighbours hold ┘
+ *   the source captures the disks, which the move needs too ─┬─▶ the source samples the guest's memory ──────────────────┬─▶ figures
+ *                                                            └─▶ the destination compares them with what its site holds ─┤
+ *   the destination tests the link, for a live move ─────────────────────────────────────────────────────────────────────┘
  *
  * Meanwhile both hosts measure how fast they work. Only chunks, manifests and block lists are stored for a forecast.
  */
@@ -94,12 +95,10 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
-  // The test fills the link, behind which the round trips of the comparison would wait.
-  const speed = yield* testedSpeed()
   const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
   const memory = sampled && (yield* sampled.join())
-  const bytesPerSecond = cost.value.bytesPerSecond ?? speed
+  const bytesPerSecond = cost.value.bytesPerSecond ?? (yield* testedSpeed())
   // Where one host waits for the other, the slower one decides.
   const slowest = Math.max(slowness(), cost.value.slowness ?? 0)
   const measured = { ...cost.value, bytesPerSecond, overlayBytes, slowness: slowest }

@@ -177,7 +177,9 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
   const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), incompressible(page, 1)])
   let shares = { used: 0, onWire: 0 }
   await stage.settle(
-    migrationStreams.estimateMemory({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)),
+    migrationStreams
+      .estimateMemory({ ...order, peer: 'b' }, Promise.resolve(pages))
+      .then((found) => void (shares = found)),
   )
   t.is(shares.used, 0.5)
   t.is(Math.round(shares.onWire * 8), 1)

@@ -14,7 +14,12 @@ const HOST = '127.0.0.1'
 const TIMEOUT_MS = 10_000
 const FRAME_BYTES = 256 * 1024
 
-type End = { readonly sockets: BulkSockets; readonly accepted: Channel[]; readonly invited: BulkInvitation[] }
+type End = {
+  readonly shaper: Shaper
+  readonly sockets: BulkSockets
+  readonly accepted: Channel[]
+  readonly invited: BulkInvitation[]
+}
 
 /** Its pings report so short a round trip that the link should carry much more. */
 async function openEnd(t: ExecutionContext): Promise<End> {
@@ -27,7 +32,7 @@ async function openEnd(t: ExecutionContext): Promise<End> {
     shaper.close()
     await sockets.close()
   })
-  const end: End = { sockets, accepted: [], invited: [] }
+  const end: End = { shaper, sockets, accepted: [], invited: [] }
   sockets.start({
     shaper,
     admits: () => isOpen,
@@ -149,4 +154,14 @@ test('a peer that sends malformed pieces is blamed, and its channel closes', asy
     await until(() => closed, TIMEOUT_MS)
     t.deepEqual(blamed, ['a piece that breaks the protocol of lanes'])
   }
+})
+
+test('a channel that has stopped the pacing of its peer restores it when it closes', async (t) => {
+  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const [, accepted] = await open(t, near, far, true)
+  accepted.stopPacing?.()
+  t.is(far.shaper.flow('near').unpacedChannels, 1)
+  accepted.close()
+  accepted.stopPacing?.()
+  t.is(far.shaper.flow('near').unpacedChannels, 0)
 })

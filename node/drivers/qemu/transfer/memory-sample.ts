@@ -7,8 +7,14 @@ import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
 import type { Qmp } from '../qmp.ts'
 import type { Arch } from '../../../vm/hardware.ts'
 
-/** For a Debian server the prediction is then off by some 7 %. QEMU prints a page in about a millisecond. */
+/** For a Debian server the prediction is then off by some 7 %. QEMU prints a page in one to five milliseconds. */
 const SAMPLE_PAGES = 1_024
+/** The pages are read in these passes over the whole memory. Each number is the first page of a pass. */
+const PASSES = [0, 1]
+/** A slow or busy host begins no second pass after this time, because an operator waits. */
+const SAMPLE_MS = 1_000
+/** QEMU queues this many commands, and prints the next page while the peer parses the last one. */
+const PAGES_AT_ONCE = 4
 /** Below it are devices, which act when they are read. */
 const FIRST_ADDRESS = 1024 ** 2
 /** A machine of type q35 with at least `from` bytes has `low` of them below 4 GiB, and the rest above. */
@@ -19,16 +25,33 @@ const VIRT_ADDRESS = 1024 ** 3
 const GOLDEN = (Math.sqrt(5) - 1) / 2
 const WORD_BYTES = 8
 
-/** @returns The pages, one after the other. */
-export async function sampleMemory(qmp: Qmp, memoryBytes: number, arch?: Arch): Promise<Uint8Array> {
-  const pages = Buffer.alloc(SAMPLE_PAGES * BLOCK_BYTES)
-  for (let index = 0; index < SAMPLE_PAGES; index++) {
-    const line = `xp /${BLOCK_BYTES / WORD_BYTES}gx 0x${addressOf(index, memoryBytes, arch).toString(16)}`
-    const text = z.string().parse(await qmp.execute('human-monitor-command', { 'command-line': line }))
-    pages.write(text.replaceAll(/^[^:]*:|\s|0x/gm, ''), index * BLOCK_BYTES, BLOCK_BYTES, 'hex')
+/** @returns The pages in the order of their addresses, one after the other. */
+export async function sampleMemory(
+  qmp: Qmp,
+  memoryBytes: number,
+  arch?: Arch,
+  limitMs = SAMPLE_MS,
+): Promise<Uint8Array> {
+  const endMs = performance.now() + limitMs
+  const pages = Array.from({ length: SAMPLE_PAGES }, (): Uint8Array => new Uint8Array())
+  for (const first of PASSES) {
+    const indexes = pages.keys().filter((index) => index % PASSES.length === first)
+    const readPages = async (): Promise<void> => {
+      for (const index of indexes) pages[index] = await readPage(qmp, addressOf(index, memoryBytes, arch))
+    }
+    await Promise.all(Array.from({ length: PAGES_AT_ONCE }, readPages))
+    if (performance.now() >= endMs) break
   }
+  return Buffer.concat(pages)
+}
+
+async function readPage(qmp: Qmp, address: number): Promise<Uint8Array> {
+  const line = `xp /${BLOCK_BYTES / WORD_BYTES}gx 0x${address.toString(16)}`
+  const text = z.string().parse(await qmp.execute('human-monitor-command', { 'command-line': line }))
+  const page = Buffer.alloc(BLOCK_BYTES)
+  page.write(text.replaceAll(/\s*^[^:]*: 0x| 0x/gm, ''), 'hex')
   // The words were printed with their highest byte first.
-  return pages.swap64()
+  return page.swap64()
 }
 
 export function addressOf(index: number, memoryBytes: number, arch?: Arch): number {

@@ -26,6 +26,8 @@ export class LinkSpeeds {
     string,
     { readonly bytesPerSecond: number; readonly atMs: number; readonly isTested: boolean }
   >()
+  /** These callers wait for a test in progress. Two tests at once would each find half of the link. */
+  readonly #tests = new Map<PeerId, ((bytesPerSecond: number | undefined) => void)[]>()
 
   constructor(ports: Ports) {
     this.#ports = ports
@@ -42,9 +44,14 @@ export class LinkSpeeds {
     const known = this.#speeds.get(site)
     const isSure = known !== undefined && (known.isTested || known.bytesPerSecond >= doubtedBelow)
     if (isSure && this.#ports.clock.nowMs() - known.atMs < KNOWN_MS) return done(known.bytesPerSecond)
+    const waiting = this.#tests.get(peer)
+    if (waiting !== undefined) return void waiting.push(done)
+    const callers = [done]
+    this.#tests.set(peer, callers)
     testSpeed(this.#ports, peer, (measured) => {
+      this.#tests.delete(peer)
       if (measured !== undefined) this.#keep(site, measured, true)
-      done(measured)
+      for (const caller of callers) caller(measured)
     })
   }
 

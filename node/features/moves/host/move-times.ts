@@ -18,7 +18,7 @@ const UNKNOWNS = {
   /** Besides, for messages and the state of devices, and for a guest of which the destination has nearly everything. */
   moreBytes: { low: 0, likely: 0, high: MIB },
   /** Factor on the time on the link: others use it too, and a short test ends before TCP has found its rate. */
-  link: { low: 0.75, likely: 1, high: 1.4 },
+  link: { low: 0.6, likely: 1, high: 1.4 },
   /** Factor on the round trips: rounds and requests may be repeated, and replies queue behind data. */
   trips: { low: 0.5, likely: 1, high: 2 },
   /** Factor on the time of the hosts' work. Their speed is measured for some seconds only, and that of their disks not at all. */

@@ -29,10 +29,14 @@ long('a sample has the very bytes of its pages', async (t) => {
   })
   await until('QEMU', () => existsSync(socket))
   const qmp = await connectQmp(socket, 'web')
-  const pages = await sampleMemory(qmp, memory.length)
+  const pages = await sampleMemory(qmp, memory.length, undefined, Infinity)
+  const hurried = await sampleMemory(qmp, memory.length, undefined, 0)
   qmp.close()
   const expected = Array.from({ length: pages.length / PAGE }, (_, index) => addressOf(index, memory.length))
   t.true(Buffer.concat(expected.map((at) => memory.subarray(at, at + PAGE))).equals(pages))
+  // A host that has no time reads every second of those pages.
+  const half = expected.filter((_, index) => index % 2 === 0)
+  t.true(Buffer.concat(half.map((at) => memory.subarray(at, at + PAGE))).equals(hurried))
 })
 
 test('it leaves out the addresses of devices, below 1 MiB and below 4 GiB', (t) => {
