@@ -30,14 +30,18 @@ export const JOB_BYTES = 2 * 1024 * 1024
  * ends the whole process, so large data must be in buffers.
  */
 const HEAP_MIB = 32
-/** An idle worker takes 10 MiB of memory, a new one 30 ms of CPU. */
+/** An idle worker takes 10 MiB of memory, and a new one up to 300 ms of a slow CPU. */
 const IDLE_MS = 5_000
+/** If work returns within this time, as for a recovery point every 30 s, the workers wait this long for more. */
+const PERIOD_MS_MAX = 40_000
 
 export class PackPool {
   /** The last one is taken first, so that the others can end. */
   readonly #free = new Map<Thread, NodeJS.Timeout>()
   readonly #waiting: ((thread: Thread) => void)[] = []
   #users = 0
+  #usedAtMs = -Infinity
+  #idleMs = IDLE_MS
 
   /** Runs `use` with a worker of its own, so that a task finds what the previous one left there. */
   readonly withWorker = async <T>(use: (ask: RunTask) => Promise<T>): Promise<T> => {
@@ -58,6 +62,8 @@ export class PackPool {
   readonly inWorker: RunTask = (task, input, transfer) => this.withWorker((ask) => ask(task, input, transfer))
 
   #take(): Thread {
+    if (this.#users + this.#free.size === 0)
+      this.#idleMs = performance.now() - this.#usedAtMs < PERIOD_MS_MAX ? PERIOD_MS_MAX : IDLE_MS
     const thread = [...this.#free.keys()].findLast(({ isEnded }) => !isEnded) ?? startThread()
     clearTimeout(this.#free.get(thread))
     this.#free.delete(thread)
@@ -67,11 +73,12 @@ export class PackPool {
 
   #park(thread: Thread): void {
     this.#users--
+    this.#usedAtMs = performance.now()
     const end = (): void => {
       this.#free.delete(thread)
       void thread.end(new Error('the worker was idle'))
     }
-    this.#free.set(thread, setTimeout(end, IDLE_MS).unref())
+    this.#free.set(thread, setTimeout(end, this.#idleMs).unref())
   }
 }
 

@@ -35,7 +35,7 @@ const SHARED_SHARE = 0.5
  * A guest that keeps writing gets this many times as much. It often writes the same blocks again, and a merge of scattered blocks hashes
  * nearly the whole disk.
  */
-const BUSY_FACTOR = 5
+const BUSY_FACTOR = 6
 /** Room is short when the overlay takes this share of what is spare. */
 const SHORT_SHARE = 0.25
 const STEP_BYTES_MIN = MIB

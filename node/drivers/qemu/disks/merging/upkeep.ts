@@ -160,7 +160,8 @@ export class DiskUpkeep {
     const canMerge = state === 'merged' && !expectsDeltas && (!facts.isShared || mayCopy(facts))
     if (need === undefined || (need === 'due' && !canMerge)) return 0
     return this.#run(set, slot, async (merge) => {
-      if (merge.state === 'hashed' || merge.state === 'taken') await merge.complete()
+      // If the capture has waited for a seal, that seal is all that it needs.
+      if (state !== 'frozen' && (merge.state === 'hashed' || merge.state === 'taken')) await merge.complete()
       return merge.seal()
     })
   }
