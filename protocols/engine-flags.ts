@@ -12,10 +12,13 @@ const PERIOD_MS = 10_000
  *
  * V8 considers a function for the baseline compiler at about its eighth call, and then not before its 3,000th. So that compiler must be
  * on from the first chunk, or the code that runs once for each chunk is interpreted for most of a GiB.
+ *
+ * V8 counts buffers against the room that it gives a heap to grow. Left to itself it would mark the whole heap for about every 10 MiB of
+ * them, which takes more CPU than zstd.
  */
 const FLAGS = [
   { lean: '--no-sparkplug', fast: '--sparkplug', fromBytes: 128 * 1024 },
-  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', fromBytes: 8 * 1024 ** 2 },
+  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=300', fromBytes: 8 * 1024 ** 2 },
 ] as const
 
 const isLean = FLAGS.every(({ lean }) => process.execArgv.includes(lean))

@@ -55,8 +55,8 @@ const WHOLE: BlockCost = {
 }
 /** The part of the missing blocks that is sent as a sample, to measure the link. */
 const SAMPLE_SHARE = 1 / 128
-/** 64 MiB of usual chunks take both ends about a second. They are taken in short runs, because neighbours compress better together. */
-const SAMPLE = { chunks: 256, run: 4 }
+/** 32 MiB of usual chunks take a slow source about a second. They are taken in short runs, because neighbours compress better together. */
+const SAMPLE = { chunks: 128, run: 2 }
 
 type Asked = {
   readonly peer: PeerId
@@ -224,7 +224,7 @@ class BlockCostEstimate {
     if (next === undefined) return done()
     const { batch } = next
     const level = this.#isForMove ? LEVELS.usual : next.level
-    this.#bases.dictionary(batch, this.#manifest.chunkBytes, (dictionary) =>
+    this.#bases.dictionary(batch, level, (dictionary) =>
       this.#channel.ask(blocksOf(batch, dictionary, { number: 0, level }), (answer) => {
         if (answer?.kind !== 'size') return done()
         forecast.addMeasured(level, answer.total)

@@ -18,6 +18,8 @@ import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { readableChunkAt, chunkCount, type Manifest } from '../../storage/images/manifest.ts'
 import { chooseBases, type Sketch, sketchOf } from '../../storage/images/sketch.ts'
 import { type BaseChunk, type Batch, dictionaryOf } from './batch.ts'
+import { readChunk, readChunks, READS_AT_ONCE } from './chunk-reads.ts'
+import { LEVELS } from './cost-benefit.ts'
 import { findSimilar } from './similar-images.ts'
 import { type Copy, type Plan, planOf, seek, windowOf } from './wanted-blocks.ts'
 
@@ -39,8 +41,8 @@ export type BasePorts = Blocks & {
 const CANDIDATES_MAX = 28
 /** With fewer fingerprints sketches do not tell images apart, so with few images all of them are used. */
 const SAMPLES_MIN = 4
-/** Each chunk waits for the disk, then for a thread. */
-export const READS_AT_ONCE = 4
+/** At its usual level zstd searches only the last MiB of a dictionary. Both ends would read and unpack the rest in vain. */
+const USUAL_DICTIONARY_BYTES = 1024 ** 2
 /** Copies come in runs, from few chunks at a time. */
 const CACHE_BYTES = 8 * 1024 ** 2
 
@@ -173,7 +175,7 @@ export class Bases {
     const printsAt = (index: number, next: (list?: Uint8Array) => void): void => {
       const id = this.idOf({ base: 0, index })
       if (id === undefined) return next()
-      this.readFrame(id, (read) => {
+      readChunk(this.#ports.chunks, id, (read) => {
         if (!read.ok) return next()
         this.#ports.work.fingerprints(read.value, (list) => next(list.ok ? list.value : undefined))
       })
@@ -190,21 +192,15 @@ export class Bases {
    * The dictionary with which a batch is compressed. Chunks are read before they are named, so that only readable ones
    * are.
    */
-  dictionary(batch: Batch, chunkBytes: number, done: (dictionary: StoredChunk[]) => void): void {
-    const chosen = dictionaryOf(batch, {
+  dictionary(batch: Batch, level: number, done: (dictionary: StoredChunk[]) => void): void {
+    const { chunkBytes } = this.#target
+    const ranked = dictionaryOf(batch, {
       blocksOfChunk: (base) => this.blocksOfChunk(base),
       sameIndex: (index) => this.sameIndex(index, chunkBytes),
     })
-    const dictionary: StoredChunk[] = []
-    const add = (chunk: BaseChunk, next: () => void): void => {
-      const id = this.idOf(chunk)
-      if (id === undefined || dictionary.some((each) => each.id === id)) return next()
-      this.readFrame(id, (read) => {
-        if (read.ok) dictionary.push(read.value)
-        next()
-      })
-    }
-    oneByOne(chosen, add, () => done(dictionary))
+    const chosen =
+      level >= LEVELS.hard ? ranked : ranked.slice(-Math.ceil(USUAL_DICTIONARY_BYTES / chunkBytes))
+    readChunks(this.#ports.chunks, new Set(chosen.flatMap((chunk) => this.idOf(chunk) ?? [])), done)
   }
 
   /** The chunk at the same place of the most similar base. */
@@ -225,19 +221,13 @@ export class Bases {
       : readableChunkAt(manifest, index)
   }
 
-  /** The chunk as it is stored. */
-  readFrame(id: ChunkId, done: Done<StoredChunk>): void {
-    this.#ports.chunks.read(id, (readCopy) =>
-      done(readCopy.ok ? ok({ id, frame: readCopy.value }) : readCopy),
-    )
-  }
-
   /** The blocks of a copy, concatenated. */
   readCopy({ base, place, count }: Copy, done: Done<Uint8Array>): void {
     const blocksOfChunk = this.blocksOfChunk(base)
     const parts: Uint8Array[] = []
     const next = (at: number): void => {
-      if (at >= place + count) return done(ok(Buffer.concat(parts)))
+      if (at >= place + count)
+        return done(ok(parts.length === 1 ? (parts[0] as Uint8Array) : Buffer.concat(parts)))
       const index = Math.floor(at / blocksOfChunk)
       const end = Math.min(place + count, (index + 1) * blocksOfChunk)
       this.#readContent({ base, index }, (content) => {
@@ -270,7 +260,7 @@ export class Bases {
     }
     const id = this.idOf(chunk)
     if (id === undefined) return finish(failed({ code: 'NOT_FOUND', what: 'chunk', name: key }))
-    this.readFrame(id, (readFrame) => {
+    readChunk(this.#ports.chunks, id, (readFrame) => {
       if (readFrame.ok) this.#ports.work.unpack(readFrame.value, finish)
       else finish(readFrame)
     })

@@ -26,6 +26,7 @@ import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { copySharedChunks } from '../../storage/images/list-copy.ts'
 import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../storage/images/manifest.ts'
+import { readChunk } from './chunk-reads.ts'
 import { findSimilar } from './similar-images.ts'
 
 /** Enough to keep both cores busy while frames are read. */
@@ -170,9 +171,9 @@ export class ListUpkeep {
         at.failed = true
         next()
       }
-      chunks.read(id, (read) => {
+      readChunk(chunks, id, (read) => {
         if (!read.ok) return fail()
-        const frame = read.value
+        const { frame } = read.value
         work.fingerprints({ id, frame }, (made) => {
           if (!made.ok) return fail()
           draft.set(index, made.value)

@@ -2,7 +2,8 @@
  * Runs a codec of a migration stream in a worker thread of its own, which keeps the versions of pages: up to 20 ms of work for a frame
  * must not run on a peer's main thread. It asks this thread for chunks of the images, because the chunk store is here.
  */
-import { setFlagsFromString } from 'node:v8'
+import { noteBulk } from '../../protocols/engine-flags.ts'
+import { FRAME_BYTES_MAX } from '../../protocols/limits.ts'
 import { Thread } from '../../storage/files/workers/thread.ts'
 import type { Call, CodecKind, WorkerOrder } from './codec-worker.ts'
 import type { CodecOrder, GuestDecoder, GuestEncoder, Remote } from './guest-codec.ts'
@@ -36,18 +37,6 @@ export const decoderThread = (order: CodecOrder, read: ReadImageChunks): Remote<
   }
 }
 
-/**
- * V8 counts buffers against the room that it gives a heap to grow, which is about 10 MiB for a peer. During a transfer it would mark the whole
- * heap for every 10 MiB, which takes more CPU than zstd. So the heaps get more room while a codec runs, and 0 leaves it to V8 again.
- */
-const HEAP_GROWTH_PERCENT = 300
-let running = 0
-
-function countRunning(change: 1 | -1): void {
-  running += change
-  setFlagsFromString(`--heap-growing-percent=${running > 0 ? HEAP_GROWTH_PERCENT : 0}`)
-}
-
 type Codec = { call<T>(method: string, args: readonly unknown[]): Promise<T>; close(): void }
 
 function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): Codec {
@@ -60,14 +49,14 @@ function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): 
         new Promise((resolve) => read(places, (frames) => resolve(handOver(frames)))),
     },
   })
-  countRunning(1)
-  void thread.ended.then(() => countRunning(-1))
   /** Answers are in the order of the calls, so no call is open once this has settled. */
   let newest: Promise<unknown> = Promise.resolve()
   let closed: Error | undefined
   return {
     call<T>(method: string, args: readonly unknown[]): Promise<T> {
       if (closed !== undefined) return Promise.reject(closed)
+      // A frame of a few bytes on the link may stand for this much memory.
+      noteBulk(FRAME_BYTES_MAX)
       const { value, transfer } = handOver(args)
       const answer = thread.calls.call<T>(
         'codec',

@@ -1,6 +1,7 @@
 /** Reads chunks of the images that a migration stream refers to, for its codecs. */
 import { giveBack } from '../../protocols/buffers.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { all } from '../../protocols/tasks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest } from '../../storage/images/manifest.ts'
@@ -37,13 +38,14 @@ export function chunkReader(
   const read = ({ image, index }: ChunkPlace, next: (frame: Uint8Array | undefined) => void): void => {
     const id = idAt(images[image], index)
     if (id === undefined || id === ZEROS) return next(id === ZEROS ? new Uint8Array(0) : undefined)
-    chunks.read(id, (frame) => {
+    const copy: Done<Uint8Array> = (frame) => {
       if (!frame.ok) return next(undefined)
       // The store may keep its frame, and this one is handed to another thread.
-      const copy = new Uint8Array(frame.value)
+      const own = new Uint8Array(frame.value)
       giveBack(frame.value)
-      next(copy)
-    })
+      next(own)
+    }
+    chunks.read(id, copy, 'any')
   }
   return (places, done) => all(places, read, done)
 }

@@ -339,6 +339,7 @@ export class BlockFetch {
     const method = this.#method(source)
     if (method.kind === 'frames') return this.#stop(source)
     const batch = batches.shift() as Batch
+    const level = source.pace?.level ?? method.level
     source.isReadingDictionary = true
     const request = (dictionary: StoredChunk[]): void => {
       if (!this.#has(source)) return
@@ -351,13 +352,12 @@ export class BlockFetch {
         failed: (code) =>
           code === 'FRAME_INVALID' ? this.#ban(source, 'an invalid delta') : this.#stop(source),
       })
-      const level = source.pace?.level ?? method.level
       const asked = { atMs: this.#nowMs(), level, literalBytes: batch.literalBytes }
       deliveries.push({ number, delivery, asked })
       this.#callbacks.send(source.peer, blocksOf(batch, dictionary, { number, level }))
     }
     if (source.isNear) request([])
-    else this.#bases.dictionary(batch, this.#manifest.chunkBytes, request)
+    else this.#bases.dictionary(batch, level, request)
   }
 
   #receiveDelta(source: BlockSource, message: Extract<BlockAnswer, { kind: 'delta' }>): void {

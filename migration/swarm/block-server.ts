@@ -24,16 +24,17 @@ import {
   SWARM_PART_BYTES,
   WINDOW_BLOCKS_MAX,
 } from '../../protocols/limits.ts'
-import { type Done, ok } from '../../protocols/outcome.ts'
 import type { BlockRequest } from '../../protocols/swarm/block-messages.ts'
 import type { CostAnswer } from '../../protocols/swarm/cost-messages.ts'
 import { encode, parts } from '../../protocols/swarm/messages.ts'
-import { all, inOrder } from '../../protocols/tasks.ts'
+import { all } from '../../protocols/tasks.ts'
 import type { StoredChunk } from '../../storage/images/block-work.ts'
+import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { chunkLength, HASH_BYTES, type Manifest } from '../../storage/images/manifest.ts'
 import { encodeSketch } from '../../storage/images/sketch.ts'
-import { afterListing, type BasePorts, READS_AT_ONCE } from '../block-dedup/bases.ts'
+import { afterListing, type BasePorts } from '../block-dedup/bases.ts'
+import { readChunk, readChunks, READS_AT_ONCE } from '../block-dedup/chunk-reads.ts'
 import { literalBytes, literalsOf } from '../block-dedup/delta.ts'
 import type { Outbox } from './outbox.ts'
 
@@ -56,7 +57,7 @@ type Job = { readonly client: BlockClient; readonly request: BlockRequest }
 /** A chunk whose blocks are requested. */
 type RequestedChunk = { readonly index: number; readonly id: ChunkId; readonly bytes: number }
 
-type Ports = BasePorts & { readonly clock: Clock }
+type Ports = BasePorts & { readonly clock: Clock; readonly chunks: Pick<ChunkStore, 'sizes'> }
 
 export class BlockServer {
   readonly #ports: Ports
@@ -182,9 +183,9 @@ export class BlockServer {
         next()
       }
       const printContent = (): void =>
-        chunks.read(id, (read) => {
+        readChunk(chunks, id, (read) => {
           if (!read.ok) return next()
-          work.fingerprints({ id, frame: read.value }, (made) => (made.ok ? keep(made.value) : next()))
+          work.fingerprints(read.value, (made) => (made.ok ? keep(made.value) : next()))
         })
       if (!isListed) return printContent()
       const first = (index * manifest.chunkBytes) / BLOCK_BYTES
@@ -268,7 +269,8 @@ export class BlockServer {
   ): void {
     const rows = blocksOfEach(wanted, lacking)
     const literals = new Uint8Array(rows.reduce((sum, { bytes, bits }) => sum + literalBytes(bits, bytes), 0))
-    let [frameBytes, end, isWhole] = [0, 0, true]
+    let end = 0
+    let isWhole = true
     const gather = (row: (typeof rows)[number], next: () => void): void => {
       let at = end
       end += literalBytes(row.bits, row.bytes)
@@ -277,10 +279,9 @@ export class BlockServer {
         next()
       }
       if (client.closed || !isWhole) return fail()
-      this.#ports.chunks.read(row.id, (read) => {
+      readChunk(this.#ports.chunks, row.id, (read) => {
         if (!read.ok) return fail()
-        frameBytes += read.value.length
-        this.#ports.work.unpack({ id: row.id, frame: read.value }, (content) => {
+        this.#ports.work.unpack(read.value, (content) => {
           if (!content.ok) return fail()
           for (const run of literalsOf(content.value, row.bits)) {
             literals.set(run, at)
@@ -290,7 +291,12 @@ export class BlockServer {
         })
       })
     }
-    const gathered = (): void => done(isWhole && !client.closed ? { literals, frameBytes } : undefined)
+    const ids = rows.map(({ id }) => id)
+    const gathered = (): void =>
+      this.#ports.chunks.sizes(ids, (sizes) => {
+        if (!sizes.ok || !isWhole || client.closed) return done(undefined)
+        done({ literals, frameBytes: sizes.value.reduce((sum, bytes) => sum + bytes, 0) })
+      })
     all(rows, gather, gathered, READS_AT_ONCE)
   }
 
@@ -299,9 +305,9 @@ export class BlockServer {
     const named = Array.from({ length: ids.length / HASH_BYTES }, (_, n) =>
       Buffer.from(ids.subarray(n * HASH_BYTES, (n + 1) * HASH_BYTES)).toString('hex'),
     )
-    const read = (id: string, next: Done<StoredChunk>): void =>
-      this.#ports.chunks.read(id, (frame) => next(frame.ok ? ok({ id, frame: frame.value }) : frame))
-    inOrder(named, read, (chunks) => done(chunks.ok && named.length > 0 ? chunks.value : undefined))
+    readChunks(this.#ports.chunks, named, (read) =>
+      done(named.length > 0 && read.length === named.length ? read : undefined),
+    )
   }
 }
 

@@ -58,7 +58,9 @@ const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
 /** The chunk as one frame, which is empty without `packs`. Undefined unless the chain leads to `id`. */
 export async function rebuild(id: string, chain: Chain, packs: boolean): Promise<Uint8Array | undefined> {
   const { chains, transfer } = movable([chain])
-  return (await inWorker('rebuild', { id, chain: chains.flat(), packs }, transfer))[0]
+  return (
+    await inWorker('rebuild', { id, chain: chains.flat(), form: packs ? 'compressed' : 'none' }, transfer)
+  )[0]
 }
 
 /** For a worker: a message would copy all of the buffer that a frame is a part of. */

@@ -45,13 +45,17 @@ export function withBases(chunks: ChunkStore, bases: Bases): ChunkStore {
           done(ok(sizes.value.map((size) => (size > 0 ? size : (weighed.value[next++] ?? 0)))))
         })
       }),
-    read: (id, done) =>
-      chunks.read(id, (frame) => {
-        if (frame.ok) return done(frame)
-        const { code } = frame.failure
-        if (code !== 'CHUNK_MISSING' && code !== 'CHUNK_CORRUPT') return done(frame)
-        bases.read(id, (packed) => done(packed.ok ? packed : failed(frame.failure)))
-      }),
+    read: (id, done, form) =>
+      chunks.read(
+        id,
+        (frame) => {
+          if (frame.ok) return done(frame)
+          const { code } = frame.failure
+          if (code !== 'CHUNK_MISSING' && code !== 'CHUNK_CORRUPT') return done(frame)
+          bases.read(id, (packed) => done(packed.ok ? packed : failed(frame.failure)))
+        },
+        form,
+      ),
   }
 }
 
@@ -59,7 +63,7 @@ export function withBases(chunks: ChunkStore, bases: Bases): ChunkStore {
 const methodsOf = (chunks: ChunkStore): ChunkStore => ({
   has: (ids, done) => chunks.has(ids, done),
   sizes: (ids, done) => chunks.sizes(ids, done),
-  read: (id, done) => chunks.read(id, done),
+  read: (...chunk) => chunks.read(...chunk),
   write: (...chunk) => chunks.write(...chunk),
   put: (packed, done) => chunks.put(packed, done),
   sync: (done, hold) => chunks.sync(done, hold),

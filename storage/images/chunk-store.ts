@@ -13,6 +13,8 @@ import type { Manifest, Seen } from './manifest.ts'
 import type { PatchBase } from './patch.ts'
 import type { DiskSize, Tree } from './merkle.ts'
 
+export type FrameForm = 'compressed' | 'any'
+
 export type ChunkStore = {
   /** Whether the store has each chunk, in the order of `ids`. */
   has(ids: readonly ChunkId[], done: Done<boolean[]>): void
@@ -23,8 +25,11 @@ export type ChunkStore = {
   sizes(ids: readonly ChunkId[], done: Done<number[]>, of?: 'frames' | 'records'): void
   /** Disk space that the store takes, including garbage but not the index. */
   bytes(): number
-  /** The stored frame. Fails with CHUNK_MISSING, or with CHUNK_CORRUPT when it changed on disk. */
-  read(id: ChunkId, done: Done<Uint8Array>): void
+  /**
+   * The stored frame. Fails with CHUNK_MISSING, or with CHUNK_CORRUPT when it changed on disk. A caller that only unpacks the frame asks
+   * for `any` form, so that a chunk that is held in a disk's file is not compressed first.
+   */
+  read(id: ChunkId, done: Done<Uint8Array>, form?: FrameForm): void
   /**
    * Stores a frame whose content has `chunkBytes` bytes. A borrowed buffer (protocols/buffers.ts) is free again when
    * done. Done when a crash of this process cannot lose the chunk any more; a power cut still can until `sync`.

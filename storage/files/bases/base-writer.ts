@@ -15,7 +15,7 @@ import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
-import { unpack } from '../../images/chunk-content.ts'
+import { unpack, unpackSync } from '../../images/chunk-content.ts'
 import { chunkCount, chunkLength } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
 import { rebuilt } from '../../images/patch.ts'
@@ -72,9 +72,13 @@ export class BaseWriter {
     this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
   }
 
+  /** Finds the files in which the store holds chunks. Call it before `learn` and `write`. */
+  async attach(): Promise<void> {
+    for (const folder of this.#order.held) await this.#held.attach(folder)
+  }
+
   /** Takes the places of the whole image. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
-    for (const folder of this.#order.held) await this.#held.attach(folder)
     await this.#learn(this.#places, records)
     if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
   }
@@ -102,7 +106,8 @@ export class BaseWriter {
     await this.#learn(places, records)
     for (let at = 0; at < places.count && this.#places.count === 0; at++) {
       if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
-      await this.#writeOnce(places.at(at))
+      // A merge may have moved the chunk since. The places of the whole image then lead to it, or show the damage.
+      await this.#writeOnce(places.at(at)).catch(() => {})
     }
     // Little is then left for the last sync, which the file's readers wait for.
     if (this.#places.count === 0) await this.#file.datasync()
@@ -193,9 +198,11 @@ export class BaseWriter {
     const chunkBytes = chunkLength(this.#order, index)
     const frames = await Promise.all([...chain, place].map((each) => this.#frameAt(each, chunkBytes)))
     const [first] = frames.every((frame) => frame !== undefined) ? frames : []
+    // While the file is written ahead no guest waits for this thread, and the pool would only add its copies.
+    const unpackFrame = this.#places.count === 0 ? unpackSync : unpack
     const content =
       first &&
-      (chain.length === 0 ? await unpack(id, first, chunkBytes) : rebuilt(id, frames as Uint8Array[]))
+      (chain.length === 0 ? await unpackFrame(id, first, chunkBytes) : rebuilt(id, frames as Uint8Array[]))
     if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
     try {
       await writeAt(this.#file, content, index * this.#order.chunkBytes)

@@ -12,7 +12,7 @@ import { free, giveBack } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { ChunksInUse } from '../../images/chunks-in-use.ts'
-import type { NewBase, StoredPatch } from '../../images/chunk-store.ts'
+import type { FrameForm, NewBase, StoredPatch } from '../../images/chunk-store.ts'
 import type { PatchBase } from '../../images/patch.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import type { HeldFiles } from '../in-place/held-files.ts'
@@ -98,13 +98,16 @@ export class ChunkChains {
   /**
    * The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk.
    *
-   * @param packs If this is false, the chunk is only verified, and the returned frame is empty.
+   * @param form With `none` the chunk is only verified, and the returned frame is empty.
    */
-  async read(id: ChunkId, packs = true): Promise<Uint8Array | 'missing' | undefined> {
+  async read(
+    id: ChunkId,
+    form: FrameForm | 'none' = 'compressed',
+  ): Promise<Uint8Array | 'missing' | undefined> {
     const chain = await this.#chainOf(id)
     if (chain === undefined) return 'missing'
     const { frames } = chain
-    const [frame] = frames ? await inWorker('rebuild', { id, chain: frames, packs }, buffersOf(frames)) : []
+    const [frame] = frames ? await inWorker('rebuild', { id, chain: frames, form }, buffersOf(frames)) : []
     return frame
   }
 

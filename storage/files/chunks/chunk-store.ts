@@ -18,6 +18,7 @@ import type {
   Collected,
   Collection,
   Damaged,
+  FrameForm,
   NewBase,
   Packed,
   Scrub,
@@ -263,9 +264,9 @@ class SegmentedChunkStore implements FileChunkStore {
     return bytes
   }
 
-  read(id: ChunkId, done: Done<Uint8Array>): void {
+  read(id: ChunkId, done: Done<Uint8Array>, form: FrameForm = 'compressed'): void {
     this.#answer(done, async () => {
-      const frame = await this.#frameOf(id)
+      const frame = await this.#frameOf(id, form)
       if (frame === 'missing') return failed({ code: 'CHUNK_MISSING', image: `with chunk ${id}`, chunks: 1 })
       if (frame === 'damaged') return failed({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
       return ok(frame)
@@ -357,7 +358,7 @@ class SegmentedChunkStore implements FileChunkStore {
         past = next?.[0] ?? ''
         wrapped = next === undefined
         if (next === undefined) continue
-        const frame = await this.#frameOf(past, { packs: false })
+        const frame = await this.#frameOf(past, 'none')
         // Such a patch stays: it is of use again once its base is repaired.
         const isBroken =
           frame === 'missing' &&
@@ -448,11 +449,12 @@ class SegmentedChunkStore implements FileChunkStore {
   /** A damaged chunk is removed from the store, and listed, before this resolves. One that could be rebuilt is read once more. */
   async #frameOf(
     id: ChunkId,
-    { packs = true, isRebuilt = false } = {},
+    form: FrameForm | 'none' = 'compressed',
+    isRebuilt = false,
   ): Promise<Uint8Array | 'missing' | 'damaged'> {
     for (let place = await this.#placeOf(id); place !== undefined;) {
       const frame =
-        place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id, packs)
+        place.link === undefined ? await this.#segments.read(id, place) : await this.chains.read(id, form)
       if (frame instanceof Uint8Array || frame === 'missing') return frame
       const now = await this.#placeOf(id)
       if (!isSamePlace(now, place)) {
@@ -467,7 +469,7 @@ class SegmentedChunkStore implements FileChunkStore {
       const isWhole = await (isBaseBad
         ? this.salvage.noteBadBase(id, place)
         : this.salvage.noteBadRecord(id, place))
-      return isWhole && !isRebuilt ? this.#frameOf(id, { packs, isRebuilt: true }) : 'damaged'
+      return isWhole && !isRebuilt ? this.#frameOf(id, form, true) : 'damaged'
     }
     return 'missing'
   }

@@ -39,8 +39,15 @@ export type FramePlace = Omit<Place, 'chunkBytes' | 'link'> & {
 
 type Wanted = { readonly index: number; readonly id: ChunkId }
 
-/** @throws GodwitError CHUNK_MISSING */
-export async function* placesOf(manifest: Manifest, chunks: FileChunkStore): AsyncGenerator<Buffer> {
+/**
+ * @param which `present` leaves out the missing chunks of an image that is still being fetched.
+ * @throws GodwitError CHUNK_MISSING
+ */
+export async function* placesOf(
+  manifest: Manifest,
+  chunks: FileChunkStore,
+  which: 'all' | 'present' = 'all',
+): AsyncGenerator<Buffer> {
   for await (const wanted of chunksOf(manifest)) {
     const places = await chunks.places(wanted.map(({ id }) => id))
     const chains = await Promise.all(
@@ -51,24 +58,13 @@ export async function* placesOf(manifest: Manifest, chunks: FileChunkStore): Asy
       ),
     )
     const missing = chains.filter((chain) => chain === undefined).length
-    if (missing > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
+    if (missing > 0 && which === 'all')
+      throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })
     const records = wanted.flatMap(({ index }, at) =>
       (chains[at] ?? [])
         .map(([id, place], depth) => record(depth === 0 ? index : IN_CHAIN, id, place))
         .toReversed(),
     )
-    yield Buffer.concat(records)
-  }
-}
-
-/** Yields only the records of the chunks that the segments have whole. It serves an image that is still being fetched. */
-export async function* presentPlacesOf(manifest: Manifest, chunks: FileChunkStore): AsyncGenerator<Buffer> {
-  for await (const wanted of chunksOf(manifest)) {
-    const places = await chunks.places(wanted.map(({ id }) => id))
-    const records = wanted.flatMap(({ id, index }, at) => {
-      const place = places[at]
-      return place === undefined || place.link !== undefined ? [] : [record(index, id, place)]
-    })
     yield Buffer.concat(records)
   }
 }

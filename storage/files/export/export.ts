@@ -127,7 +127,7 @@ export async function contentOf(
   standIn?: ExportOptions['standIn'],
 ): Promise<Uint8Array> {
   try {
-    const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done))
+    const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any'))
     const content = await unpack(id, frame, chunkLength(manifest, index))
     giveBack(frame)
     if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })

@@ -26,10 +26,12 @@ export async function openContent(
   const chunk = async (index: number): Promise<Uint8Array | undefined> => {
     const id = index < chunkCount(manifest) ? chunkAt(manifest, index) : undefined
     if (id === undefined || cache.has(index)) return cache.get(index)
-    const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done)).catch((error: unknown) => {
-      const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
-      throw isMissing ? new GodwitError({ code: 'CHUNK_MISSING', image, chunks: 1 }) : error
-    })
+    const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any')).catch(
+      (error: unknown) => {
+        const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
+        throw isMissing ? new GodwitError({ code: 'CHUNK_MISSING', image, chunks: 1 }) : error
+      },
+    )
     const content = contentOf({ id, frame })
     if (cache.size >= CACHED_CHUNKS_MAX) cache.delete(cache.keys().next().value as number)
     cache.set(index, content)

@@ -2,6 +2,7 @@
  * One job of an import: hashes a few neighbouring chunks in a worker thread, and stores those that the store lacks.
  * ingest.ts and stream-import.ts run several jobs at once.
  */
+import { noteBulk } from '../../../protocols/engine-flags.ts'
 import { failureOf } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { toPromise } from '../../images/answer-promise.ts'
@@ -164,6 +165,7 @@ type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: nu
 /** Reads into one buffer, which goes to the worker without a copy. Neighbouring chunks are read at once. */
 async function readAll(chunks: readonly ChunkAt[], read: Read): Promise<Uint8Array<ArrayBuffer>> {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
+  noteBulk(bytes)
   const content = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
   await Promise.all(
     runsOf(chunks).map(({ length, offset, start }) => read(offset, content.subarray(start, start + length))),

@@ -359,7 +359,7 @@ export class InPlace {
     for await (const [id, place] of entriesIn(this.#store))
       if (
         files.some(({ number }) => isAt(place, number, position)) &&
-        (await chains.read(id, false)) === undefined
+        (await chains.read(id, 'none')) === undefined
       )
         await damage.noteBadRecord(id, place)
   }

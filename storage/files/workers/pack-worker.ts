@@ -8,6 +8,8 @@ import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../../images/block-work.ts'
 import { chunkIdOf, pack } from '../../images/chunk-content.ts'
+import type { FrameForm } from '../../images/chunk-store.ts'
+import { rawFrame } from '../../images/raw-frame.ts'
 import { encodeDelta } from '../../images/delta.ts'
 import { blockCount, FINGERPRINT_BYTES, fingerprintsOf } from '../../images/fingerprint.ts'
 import { free } from '../../../protocols/buffers.ts'
@@ -97,11 +99,11 @@ type Tasks = {
   readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
   /** Empty if the chain does not lead to `id`. */
   readonly content: (chunk: { readonly id: ChunkId; readonly chain: Chain }) => Uint8Array
-  /** The chunk as one frame, which is empty without `packs`; no frame if the chain does not lead to `id`. */
+  /** The chunk as one frame, which is empty in the form `none`; no frame if the chain does not lead to `id`. */
   readonly rebuild: (chunk: {
     readonly id: ChunkId
     readonly chain: Chain
-    readonly packs: boolean
+    readonly form: FrameForm | 'none'
   }) => readonly Uint8Array[]
 }
 
@@ -111,6 +113,8 @@ export type Output<T extends Task> = ReturnType<Tasks[T]>
 
 let contents: Uint8Array[] = []
 let room = Buffer.alloc(0)
+
+const FRAME_MAKERS = { compressed: pack, any: rawFrame, none: (): Uint8Array => new Uint8Array() }
 
 const TASKS: Tasks = {
   scan(scan) {
@@ -175,11 +179,11 @@ const TASKS: Tasks = {
   patchOn: ({ base, frame }) => new Uint8Array(patchBetween(base, frame) ?? []),
   join: ({ chunkBytes, patches }) => new Uint8Array(joinedPatches(patches, chunkBytes) ?? []),
   content: ({ id, chain }) => new Uint8Array(rebuilt(id, chain) ?? []),
-  rebuild({ id, chain, packs }) {
+  rebuild({ id, chain, form }) {
     const content = rebuilt(id, chain)
     for (const frame of chain) free(frame)
     if (content === undefined) return []
-    const frame = packs ? pack(content) : new Uint8Array()
+    const frame = FRAME_MAKERS[form](content)
     const copy = new Uint8Array(frame)
     for (const each of [content, frame]) free(each)
     return [copy]

@@ -198,7 +198,7 @@ test('the estimate for a move compares a sample, wherever on the disk the new bl
   const peer = blocked(stage, 'b', 'two', [{ image: held }, { image: target, indexes: [] }])
   stage.world.run(500)
   const plan = planOf(stage, peer, target, [source], true)
-  t.like(plan, { blockChunks: chunks, guessedChunks: chunks - 256, atMostChunks: 0 })
+  t.like(plan, { blockChunks: chunks, guessedChunks: chunks - 128, atMostChunks: 0 })
   const fetched = stage.fetch(peer, target, [source], { purpose: 'moves' })
   stage.world.run(stage.world.nowMs + 60_000)
   const { wireBytes } = reportOf(t, fetched)

@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises'
 import { type Failure, failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import type { Order } from '../../../../../storage/files/bases/base-process.ts'
 import type { FileChunkStore } from '../../../../../storage/files/chunks/chunk-store.ts'
-import { placesOf, presentPlacesOf } from '../../../../../storage/files/chunks/frame-places.ts'
+import { placesOf } from '../../../../../storage/files/chunks/frame-places.ts'
 import { exists } from '../../../../../storage/files/system/durable.ts'
 import { compiledCode } from '../../../../../storage/files/workers/compiled-code.ts'
 import type { Manifest } from '../../../../../storage/images/manifest.ts'
@@ -78,7 +78,7 @@ export async function launchBase(
       if (error instanceof GodwitError) failure ??= error.failure
     })
   input.on('error', () => {}).write(`${JSON.stringify(order)}\n`)
-  if (ahead !== null) void tell(presentPlacesOf(manifest, chunks), ahead)
+  if (ahead !== null) void tell(placesOf(manifest, chunks, 'present'), ahead)
   const kill = (): void => void child.kill('SIGKILL')
   const check = (): void => {
     if (failure === undefined) return
