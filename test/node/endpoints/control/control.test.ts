@@ -14,14 +14,17 @@ import { must } from '../../../../protocols/outcome.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { fakePeer, refusing, served, VERSION, vmView } from '../../cli/support.ts'
 
+/** The first request loads the schemas of the operations, which takes seconds on a busy machine. */
+const ANSWER_MS = 30_000
+
 test('a client gets an answer, and only the owner and group can open the socket', async (t) => {
   const { socket, peer, end } = await served()
   t.is(statSync(socket).mode & 0o777, 0o660)
   const client = must(await connectControl(socket, VERSION))
   t.like(client.hello, { peer: 'crane', version: VERSION, protocol: 1 })
   const answers = await Promise.all([
-    client.ask('vm.list', {}, 1_000),
-    client.ask('vm.start', { name: 'web' }, 1_000),
+    client.ask('vm.list', {}, ANSWER_MS),
+    client.ask('vm.start', { name: 'web' }, ANSWER_MS),
   ])
   t.like(answers[1], { ok: true, value: { value: vmView } })
   t.regex(must(answers[0]).asOf, /^\d{4}-\d\d-\d\dT/)
@@ -44,12 +47,12 @@ test('parameters are checked and get their defaults before the peer gets them', 
     ['constructor', {}, { code: 'UNSUPPORTED' }],
   ]
   for (const [method, params, failure] of refused) {
-    const outcome = await client.ask(method, params, 1_000)
+    const outcome = await client.ask(method, params, ANSWER_MS)
     t.false(outcome.ok)
     t.like(outcome, { failure })
   }
   t.deepEqual(peer.asked, [])
-  await client.ask('vm.move', { name: 'web', to: 'hill' }, 1_000)
+  await client.ask('vm.move', { name: 'web', to: 'hill' }, ANSWER_MS)
   t.deepEqual(peer.asked[0]?.params, { name: 'web', to: 'hill', mode: 'auto' })
   client.close()
   await end()
@@ -59,7 +62,7 @@ test('a failure arrives unchanged', async (t) => {
   const failure = { code: 'NAME_TAKEN' as const, what: 'vm', name: 'web' }
   const { socket, end } = await served({ 'vm.start': refusing(failure) })
   const client = must(await connectControl(socket, VERSION))
-  t.deepEqual(await client.ask('vm.start', { name: 'web' }, 1_000), { ok: false, failure })
+  t.deepEqual(await client.ask('vm.start', { name: 'web' }, ANSWER_MS), { ok: false, failure })
   client.close()
   await end()
 })
@@ -70,8 +73,8 @@ test('an operation that throws fails only its own request', async (t) => {
   }
   const { socket, end } = await served({ 'vm.start': boom })
   const client = must(await connectControl(socket, VERSION))
-  t.like(await client.ask('vm.start', { name: 'web' }, 1_000), { failure: { code: 'INTERNAL' } })
-  t.true((await client.ask('status', {}, 1_000)).ok)
+  t.like(await client.ask('vm.start', { name: 'web' }, ANSWER_MS), { failure: { code: 'INTERNAL' } })
+  t.true((await client.ask('status', {}, ANSWER_MS)).ok)
   client.close()
   await end()
 })
@@ -81,7 +84,7 @@ test('a request ends at its timeout, or as soon as the peer is gone', async (t) 
   const client = must(await connectControl(socket, VERSION))
   t.like(await client.ask('vm.start', { name: 'web' }, 20), { failure: { code: 'TIMEOUT', afterMs: 20 } })
   const left = client.ask('vm.start', { name: 'web' }, 60_000)
-  await client.ask('status', {}, 1_000)
+  await client.ask('status', {}, ANSWER_MS)
   await control.close()
   t.like(await left, { failure: { code: 'DAEMON_UNREACHABLE' } })
   await end()
@@ -96,7 +99,7 @@ test('a stopping peer refuses new requests', async (t) => {
   const { socket, control, end } = await served()
   const client = must(await connectControl(socket, VERSION))
   control.drain()
-  t.like(await client.ask('status', {}, 1_000), { failure: { code: 'STOPPING' } })
+  t.like(await client.ask('status', {}, ANSWER_MS), { failure: { code: 'STOPPING' } })
   client.close()
   await end()
 })
@@ -149,7 +152,7 @@ test('an invalid request is refused, and the server continues', async (t) => {
     t.like(heard[1], { ok: false, failure }, what)
   }
   const client = must(await connectControl(socket, VERSION))
-  t.true((await client.ask('status', {}, 1_000)).ok)
+  t.true((await client.ask('status', {}, ANSWER_MS)).ok)
   client.close()
   await end()
 })
