@@ -5,6 +5,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 
+const MIB = 1024 ** 2
 const PERIOD_MS = 10_000
 
 /**
@@ -13,37 +14,47 @@ const PERIOD_MS = 10_000
  * V8 considers a function for the baseline compiler at about its eighth call, and then not before its 3,000th. So that compiler must be
  * on from the first chunk, or the code that runs once for each chunk is interpreted for most of a GiB.
  *
- * V8 counts buffers against the room that it gives a heap to grow. Left to itself it would mark the whole heap for about every 10 MiB of
- * them, which takes more CPU than zstd.
+ * V8 counts buffers against the room that it gives a heap to grow. Left to itself it marks the whole heap for about every 10 MiB of them,
+ * which takes more CPU than zstd. Only work that leaves many buffers behind gets more room, because the heap may then grow fourfold.
  */
 const FLAGS = [
-  { lean: '--no-sparkplug', fast: '--sparkplug', fromBytes: 128 * 1024 },
-  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=300', fromBytes: 8 * 1024 ** 2 },
+  { lean: '--no-sparkplug', fast: '--sparkplug', of: 'all', fromBytes: 128 * 1024 },
+  { lean: '--heap-growing-percent=10', fast: '--heap-growing-percent=0', of: 'all', fromBytes: 8 * MIB },
+  {
+    lean: '--heap-growing-percent=10',
+    fast: '--heap-growing-percent=300',
+    of: 'garbage',
+    fromBytes: 8 * MIB,
+  },
 ] as const
 
 const isLean = FLAGS.every(({ lean }) => process.execArgv.includes(lean))
 const lifted = new Set<(typeof FLAGS)[number]>()
-let counted = 0
+const counted = { all: 0, garbage: 0 }
 let period: NodeJS.Timeout | undefined
 
-export function noteBulk(bytes: number): void {
+/** @param leavesGarbage The work leaves its buffers to the garbage collector, as the codecs of a move and the assembly of chunks do. */
+export function noteBulk(bytes: number, { leavesGarbage = false } = {}): void {
   if (!isLean) return
-  counted += bytes
+  counted.all += bytes
+  if (leavesGarbage) counted.garbage += bytes
   period ??= setTimeout(endPeriod, PERIOD_MS).unref()
-  if (lifted.size === FLAGS.length) return
   for (const flag of FLAGS) {
-    if (counted < flag.fromBytes || lifted.has(flag)) continue
+    if (counted[flag.of] < flag.fromBytes || lifted.has(flag)) continue
     lifted.add(flag)
     setFlagsFromString(flag.fast)
   }
 }
 
 function endPeriod(): void {
-  for (const flag of lifted) {
-    if (counted >= flag.fromBytes) continue
+  const ended = [...lifted].filter((flag) => counted[flag.of] < flag.fromBytes)
+  for (const flag of ended) {
     lifted.delete(flag)
     setFlagsFromString(flag.lean)
   }
-  counted = 0
+  // Two rows set the same flag, and one of them may still hold.
+  if (ended.length > 0) for (const flag of lifted) setFlagsFromString(flag.fast)
+  counted.all = 0
+  counted.garbage = 0
   period = lifted.size > 0 ? period?.refresh() : undefined
 }

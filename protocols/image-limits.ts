@@ -256,7 +256,7 @@ export const PRINTS_BYTES_MAX = WINDOW_BLOCKS_MAX * 6
 export const BATCH_CHUNKS_MAX = 1_024
 /** Blocks that zstd compresses together. */
 export const BATCH_BYTES_MAX = 16 * 1024 ** 2
-/** Chunks in the dictionary of a batch; half as many cost a third more bytes (decision 13). */
+/** The dictionary of a batch has this many chunks at zstd's hard level; half as many cost a third more bytes (decision 13). */
 export const DICTIONARY_CHUNKS_MAX = 60
 export const DICTIONARY_BYTES_MAX = 15 * 1024 ** 2
 /** zstd's window for a batch and its dictionary: 32 MiB of memory. */
@@ -276,7 +276,7 @@ export const BLOCK_WORK_MS = 300_000
 export const LISTING_MS = 60_000
 /** Before an incomplete image is checked again. */
 export const LISTING_AGAIN_MS = 3_600_000
-/** Read to make a list: a tenth of one core; 1 GiB of content takes 15 s. */
+/** A block list is made at this rate of stored bytes. That takes a tenth of one core, and 15 to 32 s for a GiB of content. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
 /** How long a forecast, or a download for a guest that is off, waits for the lists of recent images. */
 export const LISTING_TIMEOUT_MS = 5_000

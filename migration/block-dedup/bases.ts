@@ -226,8 +226,7 @@ export class Bases {
     const blocksOfChunk = this.blocksOfChunk(base)
     const parts: Uint8Array[] = []
     const next = (at: number): void => {
-      if (at >= place + count)
-        return done(ok(parts.length === 1 ? (parts[0] as Uint8Array) : Buffer.concat(parts)))
+      if (at >= place + count) return done(ok(Buffer.concat(parts)))
       const index = Math.floor(at / blocksOfChunk)
       const end = Math.min(place + count, (index + 1) * blocksOfChunk)
       this.#readContent({ base, index }, (content) => {

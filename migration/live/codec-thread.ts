@@ -56,7 +56,7 @@ function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): 
     call<T>(method: string, args: readonly unknown[]): Promise<T> {
       if (closed !== undefined) return Promise.reject(closed)
       // A frame of a few bytes on the link may stand for this much memory.
-      noteBulk(FRAME_BYTES_MAX)
+      noteBulk(FRAME_BYTES_MAX, { leavesGarbage: true })
       const { value, transfer } = handOver(args)
       const answer = thread.calls.call<T>(
         'codec',

@@ -15,6 +15,7 @@ import { expectedRounds } from '../../../migration/move/rounds.ts'
 import type { MemoryShares } from '../../../migration/ram/encoder.ts'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import { FAST_DISKS } from '../../../protocols/features.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -95,6 +96,8 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
+  // A destination of an earlier version would begin a second test, and each would find half of the link.
+  if (context.agreement.mesh.level < FAST_DISKS) yield* testedSpeed()
   const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
   const memory = sampled && (yield* sampled.join())

@@ -81,7 +81,6 @@ async function main(): Promise<void> {
       if (isUnused || isDeleted) exit(0)
     }, fail)
   }, CHECK_MS)
-  await writer.attach()
   writer.learn(startingWith(rest, records)).catch(fail)
   await writer.write(order.isAhead === true ? new Socket({ fd: 3, writable: false }) : undefined)
   usedAtMs = performance.now()

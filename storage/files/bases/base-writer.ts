@@ -72,11 +72,6 @@ export class BaseWriter {
     this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
   }
 
-  /** Finds the files in which the store holds chunks. Call it before `learn` and `write`. */
-  async attach(): Promise<void> {
-    for (const folder of this.#order.held) await this.#held.attach(folder)
-  }
-
   /** Takes the places of the whole image. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
     await this.#learn(this.#places, records)
@@ -185,8 +180,11 @@ export class BaseWriter {
     { segment, offset, frameBytes, id }: FramePlace,
     chunkBytes: number,
   ): Promise<Uint8Array | undefined> {
-    if (segment === IN_FILE)
+    if (segment === IN_FILE) {
+      // A merge may have added the file since the folders were last read.
+      if (!this.#held.has(offset)) for (const folder of this.#order.held) await this.#held.attach(folder)
       return rawFrame((await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)).content)
+    }
     const record = Buffer.allocUnsafeSlow(HEADER_BYTES + frameBytes)
     const file = await this.#segments.get(segment)
     const { bytesRead = 0 } = (await file?.read(record, 0, record.length, offset)) ?? {}

@@ -14,7 +14,7 @@ import { inWorker } from './pack-pool.ts'
 export const blockWork: BlockWork = {
   // It is the unpacked content that fills the heap, however small a chunk's frame is.
   unpack(chunk, done) {
-    noteBulk(CHUNK_BYTES)
+    noteBulk(CHUNK_BYTES, { leavesGarbage: true })
     answer(done, async () => (await inWorker('unpack', [chunk]))[0] ?? new Uint8Array())
   },
   fingerprints(chunk, done) {
@@ -22,7 +22,7 @@ export const blockWork: BlockWork = {
     answer(done, () => inWorker('fingerprints', chunk))
   },
   seal(id, content, done) {
-    noteBulk(content.length)
+    noteBulk(content.length, { leavesGarbage: true })
     answer(done, async () => (await inWorker('seal', { id, content }, [content.buffer as ArrayBuffer]))[0])
   },
   encodeDelta: (pressed, done) =>

@@ -4,7 +4,7 @@
  * shares the cores. Merges have a pool for each folder of disks, because their workers read files, and would hang with that file system.
  * pack-worker.ts lists the tasks.
  *
- *   none ──work──▶ started ──▶ busy ◀──work──▶ free ──IDLE_MS──▶ ended
+ *   none ──work──▶ started ──▶ busy ◀──work──▶ free ──a time without work──▶ ended
  *
  * Tasks wait in order. If a worker dies its task fails, and the next task starts a new worker.
  */

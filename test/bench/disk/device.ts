@@ -7,8 +7,8 @@ import { run } from '../../lab/namespaces.ts'
 
 const MIB = 1024 ** 2
 const SECTOR_BYTES = 512
-/** The time to write some gigabytes on a slow disk. */
-const WRITE_MS = 600_000
+/** A slow disk writes the whole device in this time. */
+const WRITE_MS = 1_800_000
 
 export class Device {
   readonly folder: string

@@ -17,7 +17,7 @@ type Disks = Pick<Point, 'chains' | 'disks'>
 
 /** A point is resolved at half of the bounds, so that later points can go on from its chains while that takes its time. */
 const DELTAS_SOON = DELTAS_MAX / 2
-/** A takeover waits until its replica is resolved. Hashing this much takes 25 s on two slow cores. */
+/** A takeover waits until its replica is resolved. Hashing this much takes about a minute on two slow cores. */
 const TAKEOVER_BYTES = 4 * 1024 ** 3
 /** The newest point is resolved when its successor is late, but not sooner than this. Its host may be lost. */
 const LATE_MS = 60_000

@@ -196,7 +196,7 @@ export class ReplicaReceiver {
     const newest = this.#holdings.of(vm).at(-1)?.point
     const hasDelta = (slot: number): boolean => step?.deltas.some((each) => each.slot === slot) === true
     const needsImages = newest?.chains?.some(({ length }, slot) => length > 0 && !hasDelta(slot))
-    return needsImages ? yield* this.#resolver.resolveNewest(vm) : newest
+    return needsImages ? yield* this.#resolver.resolveNewest(vm, 'background') : newest
   }
 
   *#storeStep(offer: Offer, step: Step, before: Point): Routine {

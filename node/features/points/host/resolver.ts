@@ -81,10 +81,10 @@ export class Resolver {
   }
 
   /** Resolves the newest point of a VM, so that a download of its disks finds the chunks that this peer has. It never fails. */
-  *resolveNewest(vm: VmId): Routine<Point | undefined> {
+  *resolveNewest(vm: VmId, priority: Priority = 'urgent'): Routine<Point | undefined> {
     const point = this.#holdings.of(vm).at(-1)?.point
     if (point?.chains === undefined || !this.#isPromising(point)) return point
-    const resolved = yield* attempt(this.resolve(point, 'background'))
+    const resolved = yield* attempt(this.resolve(point, priority))
     return resolved.ok ? resolved.value.point : point
   }
 
