@@ -31,8 +31,11 @@ export const BURST_MIB = 40
 
 /** Where the BIOS loads the sector. */
 const ORIGIN = 0x7c00
-/** Where the counter's sector is read to. */
-const BUFFER = 0x8000
+/**
+ * The counter's sector is read into the page of the code and the stack. The emulator of QEMU before 9.0 can miss a write of a guest that
+ * migrates, but it sees every write to a page with code. On another page the count could arrive one too low.
+ */
+const BUFFER = ORIGIN + SECTOR_BYTES
 const COUNT = BUFFER + COUNTER_OFFSET
 /** SeaBIOS puts ACPI's power management registers here, on i440fx and on q35. */
 const PM1_STATUS = 0x600
