@@ -120,8 +120,8 @@ export type Deltas = {
   accept(delta: DiskImage, diskBytes: number, done: Done<void>): void
   /** Makes one delta that does what these do one after the other. */
   join(deltas: DiskState, diskBytes: number, done: Done<DiskImage>): void
-  /** Makes the image of a disk from an earlier image, followed by the deltas on it. */
-  resolve(chain: DiskState, diskBytes: number, done: Done<Resolved>): void
+  /** Makes the image of a disk from an earlier image, followed by the deltas on it. The work gives way to guests unless it is urgent. */
+  resolve(chain: DiskState, diskBytes: number, isUrgent: () => boolean, done: Done<Resolved>): void
 }
 
 /** `isDamaged`: the store has lost blocks that the image needs, and lists their chunks as damaged. */

@@ -16,7 +16,7 @@ import type { ReadAround } from '../import/damaged-chunks.ts'
 import { type ImportOptions, ingestRanges } from '../import/ingest.ts'
 import { type DeltaStores, DeltaReader } from './delta-reader.ts'
 
-type Options = Pick<ImportOptions, 'onProgress' | 'signal'> & {
+type Options = Pick<ImportOptions, 'onProgress' | 'pace' | 'signal'> & {
   /** Called before each part is stored. It may end the work by throwing. */
   readonly checkRoom?: () => Promise<void>
 }

@@ -21,6 +21,8 @@ const DELTAS_SOON = DELTAS_MAX / 2
 const TAKEOVER_BYTES = 4 * 1024 ** 3
 /** The newest point is resolved when its successor is late, but not sooner than this. Its host may be lost. */
 const LATE_MS = 60_000
+/** Each VM has a point to resolve every hour. If one is still due at this age, the others may not get their turn. */
+const BEHIND_MS = 900_000
 /** Most points that lie between two longer-lived ones are gone after this time, and their steps with them. */
 const STEP_KEEP_MS = 3_600_000
 
@@ -148,6 +150,23 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
     return isLong || isLate || (role === 'replica' && bytesToHash(point) >= TAKEOVER_BYTES)
   })
   return due.map(({ point }) => point)
+}
+
+/**
+ * Whether resolving a point of this VM in the background may give way to guests. It may not at the holder of a replica, where a takeover
+ * would wait for it, nor when that work falls behind, or the newest chains have reached three quarters of their bounds.
+ *
+ * @param holdings Of one VM, the oldest first.
+ */
+export function mayResolveSlowly(holdings: readonly Holding[], uptimeMs: number): boolean {
+  const newest = holdings.findLast(({ point }) => point.cause === 'schedule')
+  if (newest === undefined) return true
+  const [due] = dueToResolve(holdings, uptimeMs)
+  if (holdings.some(({ point, storedMs }) => point === due && uptimeMs - storedMs > BEHIND_MS)) return false
+  const deltas = deltasIn(newest.point)
+  return (
+    newest.role !== 'replica' && deltas.length < 1.5 * DELTAS_SOON && bytesOf(deltas) < 1.5 * DELTA_BYTES_MAX
+  )
 }
 
 /** Estimates what resolving a point hashes, by taking each block with data to lie in another chunk. */

@@ -14,7 +14,7 @@ import { attempt, type Branch, type Routine, sleep, spawn, waitFor } from '../..
 import { deltasOf, type Resolved } from '../../../drivers/disks.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import type { CapturerPorts } from './capturer.ts'
-import { chainOf, dueToResolve, rebased } from './delta-chains.ts'
+import { chainOf, dueToResolve, mayResolveSlowly, rebased } from './delta-chains.ts'
 import { type Holdings, imagesIn } from './holdings.ts'
 
 type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' | 'manifests' | 'use'>
@@ -22,8 +22,8 @@ type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' |
 /** `point` has the images of its disks. `isDamaged`: this peer has lost blocks of them. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
-/** Work begins while fewer points than this are being resolved, each with tens of MiB. So a takeover never waits for the background. */
-const AT_ONCE = { urgent: 2, background: 1 }
+/** Work begins while fewer points than this are being resolved, each with tens of MiB. So a takeover waits for no other kind of work. */
+const AT_ONCE = { urgent: 3, move: 2, background: 1 }
 type Priority = keyof typeof AT_ONCE
 const TURN_MS = 250
 const WAIT_MS = 60_000
@@ -48,6 +48,8 @@ export class Resolver {
   readonly #running = new Map<string, Branch<ResolvedPoint>>()
   /** The ids of the points that have failed within RETRY_MS. */
   readonly #failed = new Set<string>()
+  /** The work in progress may give way to guests, because nobody has asked for a point since `resolveDue` began it. */
+  #isUnasked = false
 
   constructor(ports: Ports, holdings: Holdings) {
     this.#ports = ports
@@ -70,18 +72,18 @@ export class Resolver {
   ): Routine<ResolvedPoint | undefined> {
     const point = this.#holdings.find(asked)?.point ?? asked
     if (point.chains === undefined) return { point: withoutDeltas(point), isDamaged: false }
+    this.#isUnasked = false
     if (this.#countRunning() >= AT_ONCE[priority] && !this.#running.has(point.id)) {
       yield* sleep(TURN_MS)
       return undefined
     }
-    const work = this.#running.get(point.id) ?? (yield* spawn(this.#resolve(point)))
-    this.#running.set(point.id, work)
+    const work = this.#running.get(point.id) ?? (yield* this.#begin(point))
     const outcome = yield* work.outcomeWithin(limitMs)
     return outcome && must(outcome)
   }
 
   /** Resolves the newest point of a VM, so that a download of its disks finds the chunks that this peer has. It never fails. */
-  *resolveNewest(vm: VmId, priority: Priority = 'urgent'): Routine<Point | undefined> {
+  *resolveNewest(vm: VmId, priority: Priority = 'move'): Routine<Point | undefined> {
     const point = this.#holdings.of(vm).at(-1)?.point
     if (point?.chains === undefined || !this.#isPromising(point)) return point
     const resolved = yield* attempt(this.resolve(point, priority))
@@ -90,10 +92,26 @@ export class Resolver {
 
   /** Resolves at most one point, because that shortens the chains of later points. */
   *resolveDue(vm: VmId): Routine {
-    if (this.#countRunning() > 0) return
     const due = dueToResolve(this.#holdings.of(vm), this.#holdings.uptimeMs())
     const point = due.find((each) => this.#isPromising(each))
-    if (point !== undefined) yield* this.resolve(point)
+    if (point === undefined) return
+    if (this.#countRunning() > 0) {
+      this.#isUnasked &&= this.#mayBeSlow(vm)
+      return
+    }
+    this.#isUnasked = true
+    const work = yield* this.#begin(point)
+    yield* work.join()
+  }
+
+  *#begin(point: Point): Routine<Branch<ResolvedPoint>> {
+    const work = yield* spawn(this.#resolve(point))
+    this.#running.set(point.id, work)
+    return work
+  }
+
+  #mayBeSlow(vm: VmId): boolean {
+    return mayResolveSlowly(this.#holdings.of(vm), this.#holdings.uptimeMs())
   }
 
   #isPromising(point: Point): boolean {
@@ -112,7 +130,7 @@ export class Resolver {
     try {
       const made: Resolved[] = []
       for (const [slot, disk] of point.disks.entries())
-        made.push(yield* this.#imageOf(chainOf(point, slot), disk))
+        made.push(yield* this.#imageOf(point.vm, chainOf(point, slot), disk))
       // An image has no reference in the moment in which it is made, so `image prune` may have deleted it.
       if (!made.every(({ image }) => manifests.has(image)))
         refuse({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' })
@@ -130,10 +148,12 @@ export class Resolver {
     }
   }
 
-  *#imageOf(chain: DiskState, disk: DiskImage): Routine<Resolved> {
+  *#imageOf(vm: VmId, chain: DiskState, disk: DiskImage): Routine<Resolved> {
     const { clock, discard, drivers } = this.#ports
     if (chain.length === 1) return { ...disk, isDamaged: false }
-    const made = yield* waitFor<Resolved>((done) => deltasOf(drivers.disks).resolve(chain, disk.bytes, done))
+    const deltas = deltasOf(drivers.disks)
+    const isUrgent = (): boolean => !this.#isUnasked || !this.#mayBeSlow(vm)
+    const made = yield* waitFor<Resolved>((done) => deltas.resolve(chain, disk.bytes, isUrgent, done))
     clock.after(UNRECORDED_MS, () => discard([made.image]))
     return made
   }

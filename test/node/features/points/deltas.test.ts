@@ -1,6 +1,7 @@
 /** Scheduled points with deltas in a simulated mesh. Real disks: test/node/drivers/qemu/deltas.test.ts. */
 import test from 'ava'
-import { dueToResolve } from '../../../../node/features/points/host/delta-chains.ts'
+import { deltasOf } from '../../../../node/drivers/disks.ts'
+import { dueToResolve, mayResolveSlowly } from '../../../../node/features/points/host/delta-chains.ts'
 import { type Holding, imagesIn } from '../../../../node/features/points/host/holdings.ts'
 import { DELTAS_MAX } from '../../../../protocols/limits.ts'
 import { failed, must, ok, type Outcome } from '../../../../protocols/outcome.ts'
@@ -178,6 +179,49 @@ test('two points that are resolved at once are both recorded', (t) => {
   )
 })
 
+/** Lets no resolve of this host end. @returns For each resolve that begins, whether it is urgent now. */
+function stallResolves(mesh: DeltaMesh, at: string): () => boolean[] {
+  const asks: (() => boolean)[] = []
+  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_chain, _bytes, isUrgent) =>
+    void asks.push(isUrgent)
+  return () => asks.map((isUrgent) => isUrgent())
+}
+
+test('resolving gives way to guests at the host until its chain is nearly full, and never at a holder', (t) => {
+  const mesh = new DeltaMesh()
+  const [atHost, atHolder] = [stallResolves(mesh, 'aa-1'), stallResolves(mesh, 'bb-1')]
+  mesh.until('both resolve', () => atHost().length + atHolder().length === 2, 600_000)
+  t.deepEqual([atHost(), atHolder()], [[false], [true]])
+  mesh.until('the host hurries', () => atHost()[0] === true, 600_000)
+  t.is(mesh.newest('aa-1')?.chains?.[0]?.length, 1 + 0.75 * DELTAS_MAX)
+})
+
+test('resolving in the background hurries when somebody asks for a point', (t) => {
+  const mesh = new DeltaMesh()
+  const atHost = stallResolves(mesh, 'aa-1')
+  mesh.until('it resolves', () => atHost().length > 0, 600_000)
+  const { resolver } = mesh.context('aa-1').points
+  new Runner(mesh.world.clock()).run(resolver.resolveNewest(mesh.id, 'background'), () => {})
+  mesh.run(1)
+  t.deepEqual(atHost(), [true])
+})
+
+test('a takeover need not wait for the points of moves', (t) => {
+  const mesh = new DeltaMesh()
+  const begun = stallResolves(mesh, 'bb-1')
+  const { resolver } = mesh.context('bb-1').points
+  const runner = new Runner(mesh.world.clock())
+  for (let move = 0; move < 3; move++) {
+    mesh.untilReplicated()
+    runner.run(resolver.resolveNewest(mesh.id), () => {})
+  }
+  mesh.run(1_000)
+  t.is(begun().length, 2)
+  runner.run(resolver.resolve(mesh.untilReplicated()), () => {})
+  mesh.run(1)
+  t.is(begun().length, 3)
+})
+
 test('a move to the holder does not send what its deltas have', (t) => {
   const mesh = new DeltaMesh()
   for (let index = 3; index < 15; index++) mesh.write(index, index)
@@ -246,4 +290,8 @@ test('a point is resolved if its chain is long, if it outlasts the others, if it
   t.false(isDue(holding(1_000, [GIB / 16], { role: 'replica' }, 2 * GIB)))
   t.false(isDue(holding(1_000, [GIB / 16], {}, 20 * GIB)))
   t.true(isDue(holding(1_000, [GIB / 16], { role: 'replica' }, 20 * GIB)))
+
+  const hourly = [holding(0, [1]), holding(1_000, [1], { keepMs: 2 })]
+  t.true(mayResolveSlowly(hourly, 900_000))
+  t.false(mayResolveSlowly(hourly, 902_000), 'the work has fallen behind')
 })

@@ -5,6 +5,7 @@ import { failureOf, GodwitError } from '../../../../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE } from '../../../../../protocols/limits.ts'
 import { DeltaReader, type DeltaStores } from '../../../../../storage/files/deltas/delta-reader.ts'
 import { joinDeltas, resolveChain } from '../../../../../storage/files/deltas/deltas.ts'
+import { Pace } from '../../../../../storage/files/system/pace.ts'
 import { keepReserve, spareBytes } from '../../../common/host-files.ts'
 import { withDone } from '../../../common/waits.ts'
 import type { CapturedDisk, Deltas } from '../../../disks.ts'
@@ -15,6 +16,7 @@ import { contentOf } from '../files/layers.ts'
 import { diskPath } from '../files/overlays.ts'
 import type { Inventory, Kind } from '../folder/inventory.ts'
 import { checkHeaders, finishFreezes } from '../folder/records.ts'
+import { isShortOfRoom } from '../merging/policy.ts'
 
 const WHAT = { vms: 'disk', kept: 'kept copy', copies: 'synchronous copy' } as const
 
@@ -82,9 +84,11 @@ export function deltasIn(stores: DeltaStores & Inventory['stores']): Deltas {
       await stores.chunks.beginDeltas()
     }),
     join: withDone((deltas: DiskState, diskBytes: number) => joinDeltas(deltas, diskBytes, stores, joining)),
-    resolve: withDone((chain: DiskState, diskBytes: number) =>
-      resolveChain(chain, diskBytes, stores, resolving),
-    ),
+    resolve: withDone((chain: DiskState, diskBytes: number, isUrgent: () => boolean) => {
+      const deltaBytes = chain.slice(1).reduce((sum, { bytes }) => sum + bytes, 0)
+      const pace = new Pace(async () => isUrgent() || isShortOfRoom(deltaBytes, await spareBytes(home)))
+      return resolveChain(chain, diskBytes, stores, { ...resolving, pace })
+    }),
   }
 }
 
