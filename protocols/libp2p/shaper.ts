@@ -250,7 +250,8 @@ export class Pace {
   }
 
   close(): void {
-    if (!this.#closed) this.#flow.openChannels--
+    // The pacer stops with the last channel. The next one has to start it again, however soon it follows.
+    if (!this.#closed && --this.#flow.openChannels === 0) this.#flow.sentMs = this.#flow.readMs = -Infinity
     this.#closed = true
     for (const run of this.#waits) this.#shaper.forget(run)
   }

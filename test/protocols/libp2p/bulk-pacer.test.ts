@@ -90,3 +90,16 @@ for (const [what, { count, minRttMs, laterMs, answerMs = RTT_MS, areOld = false 
     else await until(() => (send(), reports > 4 * count), 10_000)
     t.is(arePaced(), isPaced)
   })
+
+test('a channel that follows the last one at once starts the pacer again', (t) => {
+  const shaper = new Shaper()
+  let starts = 0
+  shaper.onFlow(() => starts++)
+  for (const channel of [1, 2]) {
+    const pace = shaper.channelPace('far')
+    pace.take(BYTES)
+    pace.take(BYTES)
+    pace.close()
+    t.is(starts, channel)
+  }
+})
