@@ -1,21 +1,25 @@
 /**
  * Measures how many times as long the work of a move takes on this host as on the reference: a 2 GHz Xeon without SHA instructions, which
- * compresses and hashes the sample below in REFERENCE_MS while it works for a forecast. A host is slower if its CPUs are, and if guests or other programs keep them busy.
+ * compresses and hashes the sample below in REFERENCE_MS. A host is slower if its CPUs are, and if guests or other programs keep them busy.
  */
 import { hash } from 'node:crypto'
-import { availableParallelism, cpus, loadavg } from 'node:os'
 import { zstdCompressSync } from 'node:zlib'
+import { textOf } from './files.ts'
 
 const REFERENCE_MS = 1.8
-/** A CPU is half as fast while the other thread of its core works. So the sample is timed now and then, and the median counts. */
 const TRIES = { everyMs: 100, most: 50 }
-/** A move keeps this many CPUs of a host busy. */
-const WANTED_CPUS = 1.5
+/** The quickest tenth of the tries shows the speed of a CPU. The others may have waited for one, which is counted separately. */
+const QUICK_SHARE = 0.1
+/** On an idle host with few CPUs, the peer's own threads make its main thread take about this many times as long. */
+const OWN_CROWDING = 1.3
+
+/** The time for which a thread has run, and for which it has waited for a CPU. */
+type Scheduled = { readonly ranNs: number; readonly waitedNs: number }
 
 /** @returns Ends the measurement, with the result for the time since this call. It need not be called. */
 export function watchSlowness(): () => number {
-  const before = { ms: performance.now(), spareMs: spareMs() }
-  // It compresses to a half, and is so small that the kernel seldom interrupts its work.
+  const before = scheduled()
+  // It compresses to a half.
   const sample = new Uint32Array(16 * 1024).map((_, at) => Math.imul(at, at ^ (at >> 5)) % 4_093)
   const times = [timeWork(sample)]
   const timer = setInterval(() => {
@@ -24,19 +28,21 @@ export function watchSlowness(): () => number {
   return () => {
     clearInterval(timer)
     times.push(timeWork(sample), timeWork(sample))
-    const medianMs = times.toSorted((a, b) => a - b)[times.length >> 1] as number
-    const spareCpus = (spareMs() - before.spareMs) / Math.max(1, performance.now() - before.ms)
-    // Where no CPU is idle, the kernel still gives a move its share.
-    const sharedCpus = (availableParallelism() * WANTED_CPUS) / (WANTED_CPUS + (loadavg()[0] ?? 0))
-    const crowding = Math.max(1, WANTED_CPUS / Math.max(spareCpus, sharedCpus))
-    return (crowding * medianMs) / REFERENCE_MS
+    const { ranNs, waitedNs } = scheduled()
+    return slownessOf(times, { ranNs: ranNs - before.ranNs, waitedNs: waitedNs - before.waitedNs })
   }
 }
 
-/** The time that the CPUs were idle, or worked for this process. */
-function spareMs(): number {
-  const { system, user } = process.cpuUsage()
-  return cpus().reduce((sum, { times }) => sum + times.idle, (system + user) / 1_000)
+export function slownessOf(triesMs: readonly number[], { ranNs, waitedNs }: Scheduled): number {
+  const quickMs = triesMs.toSorted((a, b) => a - b)[Math.floor(QUICK_SHARE * triesMs.length)] as number
+  const crowding = ranNs > 0 ? Math.max(1, (ranNs + waitedNs) / ranNs / OWN_CROWDING) : 1
+  return (crowding * quickMs) / REFERENCE_MS
+}
+
+/** Reads the times of the main thread. They are zero on a kernel that does not count them. */
+function scheduled(): Scheduled {
+  const [ranNs = 0, waitedNs = 0] = textOf('/proc/self/schedstat').split(' ').map(Number)
+  return { ranNs, waitedNs }
 }
 
 function timeWork(sample: Uint32Array): number {
