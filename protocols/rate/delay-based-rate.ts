@@ -72,10 +72,6 @@ const GROWTH_MAX = 1.5
 const GROWTH_GAIN = 1.1
 /** The part of the excess capacity that is given up at each update with a queue: the link is slower, or shared. */
 const CAPACITY_DECAY = 1 / 8
-/** With less than this part of the rate in use, either there is little to send, or the link has become much slower. */
-const USED_PART_MIN = 1 / 2
-/** In the second case the queue soon exceeds this, because a congestion window allows twice as much (../bulk/congestion-window.ts). */
-const HOST_DELAY_MS = 40
 /** The least rate, as a part of the capacity, however long the queue is. */
 const RATE_PART_MIN = 1 / 2
 /** The least capacity, as a part of the good throughput, however long others fill the queue. */
@@ -125,8 +121,6 @@ export function updateRate(state: DelayBasedRate, { nowMs, queueMs, throughput, 
   const mean = latest.reduce((sum, each) => sum + each.throughput, 0) / latest.length
   state.goodThroughput *= GOOD_DECAY
   if (queueMs > targetMs) {
-    // Bulk that uses little of its rate has not caused a short queue. Such a delay is mostly that of a busy host.
-    if (mean < USED_PART_MIN * state.rate && queueMs < HOST_DELAY_MS) return
     state.growth = 1
     const less = state.capacity - (state.capacity - mean) * CAPACITY_DECAY
     state.capacity = Math.max(less, CAPACITY_PART_MIN * state.goodThroughput, CAPACITY_MIN)

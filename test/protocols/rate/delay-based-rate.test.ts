@@ -95,17 +95,6 @@ test('against a queue of other traffic, bulk keeps a part of its rate', (t) => {
   t.true(updateFor(3, 0) > 4 * crowded)
 })
 
-test('the delays of a busy host do not lower a rate that is hardly used, but a long queue does', (t) => {
-  const rateAfter = (queueMs: number): number => {
-    const state = newDelayBasedRate()
-    for (let nowMs = 0; nowMs < 5_000; nowMs += UPDATE_MS)
-      updateRate(state, { nowMs, queueMs, throughput: 100, rttMs: 80 })
-    return state.rate
-  }
-  t.is(rateAfter(15), newDelayBasedRate().rate)
-  t.true(rateAfter(80) < 100)
-})
-
 testProp(
   'whatever is measured, the rate stays positive and does not jump',
   [
