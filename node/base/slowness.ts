@@ -10,16 +10,16 @@ const REFERENCE_MS = 1.8
 const TRIES = { everyMs: 100, most: 50 }
 /** The quickest tenth of the tries shows the speed of a CPU. The others may have waited for one, which is counted separately. */
 const QUICK_SHARE = 0.1
-/** On an idle host with few CPUs, the peer's own threads make its main thread take about this many times as long. */
+/** The main thread also waits for the peer's own threads. This factor is an estimate of that wait, which does not count as slowness. */
 const OWN_CROWDING = 1.3
 
-/** The time for which a thread has run, and for which it has waited for a CPU. */
+/** The kernel counts for how long a thread has run, and for how long it has waited for a CPU. */
 type Scheduled = { readonly ranNs: number; readonly waitedNs: number }
 
 /** @returns Ends the measurement, with the result for the time since this call. It need not be called. */
 export function watchSlowness(): () => number {
   const before = scheduled()
-  // It compresses to a half.
+  // The sample compresses to half of its size.
   const sample = new Uint32Array(16 * 1024).map((_, at) => Math.imul(at, at ^ (at >> 5)) % 4_093)
   const times = [timeWork(sample)]
   const timer = setInterval(() => {

@@ -153,10 +153,10 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
 }
 
 /**
- * Whether resolving a point of this VM in the background may give way to guests. It may not at the holder of a replica, where a takeover
- * would wait for it, nor when that work falls behind, or the newest chains have reached three quarters of their bounds.
+ * Tells whether resolving a point of this VM in the background may give way to guests. It may not at the holder of a replica, where a
+ * takeover would wait for it, nor when that work falls behind, or the newest chains have reached three quarters of their bounds.
  *
- * @param holdings Of one VM, the oldest first.
+ * @param holdings These are the points of one VM, the oldest first.
  */
 export function mayResolveSlowly(holdings: readonly Holding[], uptimeMs: number): boolean {
   const newest = holdings.findLast(({ point }) => point.cause === 'schedule')

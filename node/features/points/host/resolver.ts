@@ -22,7 +22,7 @@ type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' |
 /** `point` has the images of its disks. `isDamaged`: this peer has lost blocks of them. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
-/** Work begins while fewer points than this are being resolved, each with tens of MiB. So a takeover waits for no other kind of work. */
+/** Work begins while fewer points than this are being resolved, each with tens of MiB. So moves and the background leave a takeover its turn. */
 const AT_ONCE = { urgent: 3, move: 2, background: 1 }
 type Priority = keyof typeof AT_ONCE
 const TURN_MS = 250
