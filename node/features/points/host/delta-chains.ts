@@ -153,16 +153,16 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
 }
 
 /**
- * Tells whether resolving a point of this VM in the background may give way to guests. It may not at the holder of a replica, where a
+ * Tells whether resolving the point `due` in the background may give way to guests. It may not at the holder of a replica, where a
  * takeover would wait for it, nor when that work falls behind, or the newest chains have reached three quarters of their bounds.
  *
- * @param holdings These are the points of one VM, the oldest first.
+ * @param holdings These are the points of its VM, the oldest first.
  */
-export function mayResolveSlowly(holdings: readonly Holding[], uptimeMs: number): boolean {
+export function mayResolveSlowly(due: Point, holdings: readonly Holding[], uptimeMs: number): boolean {
   const newest = holdings.findLast(({ point }) => point.cause === 'schedule')
   if (newest === undefined) return true
-  const [due] = dueToResolve(holdings, uptimeMs)
-  if (holdings.some(({ point, storedMs }) => point === due && uptimeMs - storedMs > BEHIND_MS)) return false
+  if (holdings.some(({ point, storedMs }) => point.id === due.id && uptimeMs - storedMs > BEHIND_MS))
+    return false
   const deltas = deltasIn(newest.point)
   return (
     newest.role !== 'replica' && deltas.length < 1.5 * DELTAS_SOON && bytesOf(deltas) < 1.5 * DELTA_BYTES_MAX

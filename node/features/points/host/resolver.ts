@@ -96,7 +96,7 @@ export class Resolver {
     const point = due.find((each) => this.#isPromising(each))
     if (point === undefined) return
     if (this.#countRunning() > 0) {
-      this.#isUnasked &&= this.#mayBeSlow(vm)
+      this.#isUnasked &&= this.#mayBeSlow(point)
       return
     }
     this.#isUnasked = true
@@ -110,8 +110,8 @@ export class Resolver {
     return work
   }
 
-  #mayBeSlow(vm: VmId): boolean {
-    return mayResolveSlowly(this.#holdings.of(vm), this.#holdings.uptimeMs())
+  #mayBeSlow(point: Point): boolean {
+    return mayResolveSlowly(point, this.#holdings.of(point.vm), this.#holdings.uptimeMs())
   }
 
   #isPromising(point: Point): boolean {
@@ -130,7 +130,7 @@ export class Resolver {
     try {
       const made: Resolved[] = []
       for (const [slot, disk] of point.disks.entries())
-        made.push(yield* this.#imageOf(point.vm, chainOf(point, slot), disk))
+        made.push(yield* this.#imageOf(point, chainOf(point, slot), disk))
       // An image has no reference in the moment in which it is made, so `image prune` may have deleted it.
       if (!made.every(({ image }) => manifests.has(image)))
         refuse({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' })
@@ -148,11 +148,11 @@ export class Resolver {
     }
   }
 
-  *#imageOf(vm: VmId, chain: DiskState, disk: DiskImage): Routine<Resolved> {
+  *#imageOf(point: Point, chain: DiskState, disk: DiskImage): Routine<Resolved> {
     const { clock, discard, drivers } = this.#ports
     if (chain.length === 1) return { ...disk, isDamaged: false }
     const deltas = deltasOf(drivers.disks)
-    const isUrgent = (): boolean => !this.#isUnasked || !this.#mayBeSlow(vm)
+    const isUrgent = (): boolean => !this.#isUnasked || !this.#mayBeSlow(point)
     const made = yield* waitFor<Resolved>((done) => deltas.resolve(chain, disk.bytes, isUrgent, done))
     clock.after(UNRECORDED_MS, () => discard([made.image]))
     return made

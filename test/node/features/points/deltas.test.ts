@@ -268,7 +268,7 @@ test('a point is resolved if its chain is long, if it outlasts the others, if it
       role: 'own',
       storedMs,
       keepMs: 1,
-      point: { cause: 'schedule', disks: [{ bytes }], chains },
+      point: { id: String(storedMs), cause: 'schedule', disks: [{ bytes }], chains },
       ...terms,
     } as Holding
   }
@@ -291,7 +291,10 @@ test('a point is resolved if its chain is long, if it outlasts the others, if it
   t.false(isDue(holding(1_000, [GIB / 16], {}, 20 * GIB)))
   t.true(isDue(holding(1_000, [GIB / 16], { role: 'replica' }, 20 * GIB)))
 
-  const hourly = [holding(0, [1]), holding(1_000, [1], { keepMs: 2 })]
-  t.true(mayResolveSlowly(hourly, 900_000))
-  t.false(mayResolveSlowly(hourly, 902_000), 'the work has fallen behind')
+  const hourly = holding(1_000, [1], { keepMs: 2 })
+  const daily = holding(900_000, [1], { keepMs: 3 })
+  const held = [holding(0, [1]), hourly, daily]
+  t.true(mayResolveSlowly(hourly.point, held, 900_000))
+  t.false(mayResolveSlowly(hourly.point, held, 902_000), 'the work has fallen behind')
+  t.true(mayResolveSlowly(daily.point, held, 902_000), 'an older point that is passed over does not hurry it')
 })
