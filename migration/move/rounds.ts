@@ -21,6 +21,19 @@ const SHORT_ROUND_MS = 60_000
 const ROUNDS_MAX = 12
 
 /**
+ * A source that has restarted counts its rounds from the beginning. The destination confirms a number that it knows without a look at the
+ * images, so its first answer may be about other ones. This gives the round a number that is new to the destination.
+ *
+ * @returns Whether the round has to be sent again.
+ */
+export function renumberRound(source: Source, answered: number | undefined): boolean {
+  const isInDoubt = source.hasLostRounds === true && source.round > 0 && answered !== undefined
+  source.hasLostRounds = false
+  if (isInDoubt) source.round = answered + 1
+  return isInDoubt
+}
+
+/**
  * The destination has the images of a round. After a restart of this host its round may be a later one.
  *
  * @returns Whether it was the last.

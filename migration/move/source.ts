@@ -36,7 +36,7 @@ import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import { type Costs, noteCost } from './cost.ts'
 import { compareClocks, type Downtime, endLastPause, endPause } from './downtime.ts'
 import { type GuestState, hasMemory, type Known, restOf, whyCold, whyRefused } from './mode.ts'
-import { discardSeeds, endRound } from './rounds.ts'
+import { discardSeeds, endRound, renumberRound } from './rounds.ts'
 
 export type Phase =
   | 'reserving'
@@ -120,6 +120,8 @@ export type Source = Costs &
     roundBeganMs?: number | undefined
     /** Number of `seeds`. */
     round: number
+    /** This host has restarted, and has not heard yet which numbers its earlier rounds have used. */
+    hasLostRounds?: boolean
     /** What the destination has received before this round, and in the one before. */
     receivedBytes: number
     lastRoundBytes: number
@@ -273,6 +275,7 @@ export function startSource(
     progressMs: terms.nowMs,
     seeds: terms.base,
     round: 0,
+    hasLostRounds: recovered !== undefined,
     receivedBytes: 0,
     lastRoundBytes: Infinity,
     images: recovered?.images ?? [],
@@ -601,9 +604,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       if (source.phase !== 'seeding' || (message.round ?? source.round) < source.round) return []
       source.wishes ??= message.wishes ?? { mode: 'auto' }
       source.answer = { answered: message.whyCold, keepsRest: message.keepsRest }
-      return (
-        decideMode(source) ?? (endRound(source, message.round) ? cutOver(source) : enter(source, 'updating'))
-      )
+      return decideMode(source) ?? afterRound(source, message.round)
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
       source.mayOfferEarly = message.acceptsInFlight
@@ -643,6 +644,11 @@ function decideMode(source: Source): SourceEffect[] | undefined {
   source.whyCold = whyCold(known)
   const refusal = whyRefused(name, known)
   return refusal && giveUp(source, refusal)
+}
+
+function afterRound(source: Source, round: number | undefined): SourceEffect[] {
+  if (renumberRound(source, round)) return enter(source, 'seeding')
+  return endRound(source, round) ? cutOver(source) : enter(source, 'updating')
 }
 
 /** The destination has the disks, but for what the guest has written in the last seconds. */

@@ -238,6 +238,16 @@ test('a source that was restarted continues after the rounds of its destination'
   t.like(stepSource(source, { kind: 'captured', images })[0], { message: { round: 4 } })
 })
 
+for (const earlier of [1, 3])
+  test(`a source that was restarted after round ${earlier} does not take that round for its new capture`, (t) => {
+    const source = startSource({ ...terms, base: [] }, { images: undefined })
+    t.deepEqual(stepSource(source, { kind: 'start' }), [update])
+    stepSource(source, { kind: 'captured', images })
+    t.like(stepSource(source, seeded(earlier))[0], { message: { kind: 'seed', images, round: earlier + 1 } })
+    t.deepEqual(stepSource(source, seeded(earlier)), [])
+    t.deepEqual(stepSource(source, seeded(earlier + 1)), [stop])
+  })
+
 test('an offer carries the captured disks', (t) => {
   const source: Source = { ...startSource(terms), phase: 'promising', images }
   t.deepEqual(stepSource(source, { kind: 'promised' }), [offer])
