@@ -83,7 +83,8 @@ export class MoveFigures {
 
   /** What is left rises only when QEMU begins another pass, over the pages that the guest has changed. */
   #memoryStep({ memory, phase }: Move, memoryBytes: number): JobStep | undefined {
-    const isNew = memory !== this.#memory
+    // Reports without any memory are about the changed blocks, which the stream carries first.
+    const isNew = memory !== this.#memory && memory.totalBytes > 0
     this.#memory = memory
     if (phase !== 'copying') this.#pass = { round: 0, totalBytes: 0, leftBytes: 0 }
     else if (isNew) {

@@ -89,6 +89,7 @@ test('rounds and passes over the memory are steps, and do not add up', (t) => {
   t.deepEqual(reports(1, 8_000, 900, 1_600), [3_100, 'disks -: 100/1000'])
   t.deepEqual(reports(1, 8_000, 0, 1_600), [4_000, null])
   t.deepEqual(reports(2, 12_000, 70, 1_680), [4_000, 'changes 2: 10/80'])
+  t.deepEqual(copies(0, 0), [4_000, null], 'changed blocks cross before the memory')
   t.deepEqual(copies(50, 400), [4_100, 'memory 1: 100/500'])
   t.deepEqual(copies(300, 10), [4_490, 'memory 1: 490/500'])
   t.deepEqual(copies(350, 120), [4_490, 'memory 2: 0/120'])
