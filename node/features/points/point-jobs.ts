@@ -15,6 +15,7 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isContainer } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
+import { isFull } from '../images/store/quota.ts'
 import { showVm } from '../vms/list.ts'
 import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
@@ -82,7 +83,8 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
 }
 
 /**
- * Returns a point with the images of its disks. Its holders are asked one after the other, because each would hash them.
+ * Returns a point with the images of its disks. Its holders are asked one after the other, because each would hash them. If they
+ * lack the room for that, this peer does it.
  *
  * @param evenDamaged If no holder has the point whole, the first one that can gives images with damaged blocks.
  */
@@ -96,15 +98,30 @@ export function* resolvePoint(context: Context, job: Job, found: Found, evenDama
   const named = { name: found.vm, id: found.id }
   const questions: Question[] = holders.map(({ peer }) => ({ peer, params: named }))
   let failure: Failure | undefined
+  let fullHolder: PeerId | undefined
   for (const { params, peer } of questions) {
     const read = yield* attempt(askUntilResolved(context, job, { params, peer }))
     if (read.ok) return read.value
+    if (isFull(read.failure)) fullHolder = peer
     if (failure?.code !== 'DISK_DAMAGED') failure = read.failure
     if (evenDamaged && read.failure.code === 'DISK_DAMAGED' && params === named)
       questions.push({ peer, params: { ...named, evenDamaged } })
   }
   job.endIfCancelled('the hashing of the recovery point')
-  return refuse(failure as Failure)
+  if (fullHolder === undefined || holders.some(({ peer }) => peer === self)) return refuse(failure as Failure)
+  return yield* resolveHere(context, job, found, fullHolder)
+}
+
+/** A holder without room cannot resolve a point, but it can still send its chains. */
+function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<Point> {
+  const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
+  yield* pullPoint(context, job, stored, otherHolders(context, found))
+  job.phase('hashing')
+  for (;;) {
+    job.endIfCancelled('the hashing of the recovery point')
+    const resolved = yield* context.points.resolver.resolveWithin(stored, WORK_LOOK_MS)
+    if (resolved !== undefined) return resolved.isDamaged ? refuse(damagedPoint(stored)) : resolved.point
+  }
 }
 
 type Question = { readonly peer: PeerId; readonly params: Params<'point.read'> }

@@ -286,7 +286,7 @@ export class ReplicaSender {
         // A holder that also refuses the joined step gets the images.
         const from = form.step.after === point.step?.after ? refusal?.from : undefined
         const next = yield* attempt(formFrom(sources, point, from, joined))
-        if (!next.ok) return this.#fail(stream, next.failure)
+        if (!next.ok) return this.#fail(stream, next.failure, this.#ports.self)
         form = next.value
         // The time counts from the first offer, so that a point that cannot be delivered gives way to newer points.
         if (form.step === undefined && stream.resolved?.id !== point.id)
@@ -317,12 +317,14 @@ export class ReplicaSender {
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
   }
 
-  #fail(stream: Stream, failure: Failure): void {
+  /** @param at The peer at which it has failed. */
+  #fail(stream: Stream, failure: Failure, at = stream.holder): void {
     const nowMs = this.#holdings.uptimeMs()
-    const name = uniqueName(this.#ports.agreement.mesh.state, stream.holder ?? '') ?? stream.target
+    const name = uniqueName(this.#ports.agreement.mesh.state, at ?? '') ?? stream.target
     const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
-    // The wait for a budget is no reason for another holder, which would need all data again.
-    const sinceMs = failure.code === 'BUDGET_SPENT' ? nowMs : (stream.failure?.sinceMs ?? nowMs)
+    // A budget or a fault of this host is no reason for another holder, which would need all data again.
+    const isHolderBlameless = failure.code === 'BUDGET_SPENT' || at !== stream.holder
+    const sinceMs = isHolderBlameless ? nowMs : (stream.failure?.sinceMs ?? nowMs)
     stream.failure = { why, sinceMs }
     stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
   }

@@ -18,9 +18,9 @@ class DeltaMesh extends PointMesh {
   readonly id: string
 
   /** `web` runs at aa-1, and bb-1 gets a replica every 5 s. Each of them after the first is a delta. */
-  constructor(keep = '1h') {
+  constructor(keep = '1h', hosts = 1) {
     super([
-      { name: 'aa', peers: 1 },
+      { name: 'aa', peers: hosts },
       { name: 'bb', peers: 1 },
     ])
     this.host('aa-1').disks.shelf.imageEvery = Infinity
@@ -147,6 +147,33 @@ test('a fork starts from a replica of deltas while the host is lost', (t) => {
   const { id } = mesh.done('bb-1', 'vm.failover', { name: mesh.id, point: point.id, as: 'copy' })
   mesh.until('it runs', () => mesh.whereRuns(id).length > 0)
   t.true(mesh.count(id) >= count)
+})
+
+function refuseResolves(mesh: DeltaMesh, at: string): void {
+  deltasOf(mesh.context(at).ports.drivers.disks).resolve = (_chain, _bytes, _isUrgent, done) =>
+    done(failed({ code: 'DISK_FULL', path: 'chunks' }))
+}
+
+test('the new host of a VM resolves a replica whose holder has no room for that', (t) => {
+  const mesh = new DeltaMesh('1h', 3)
+  const count = mesh.count(mesh.id)
+  mesh.untilReplicated()
+  refuseResolves(mesh, 'bb-1')
+  mesh.host('aa-1').cutPower()
+  mesh.run(40_000)
+  mesh.done('aa-2', 'vm.failover', { name: mesh.id, force: true })
+  mesh.until('it runs', () => mesh.whereRuns(mesh.id).length > 0)
+  t.true(mesh.count(mesh.id) >= count)
+})
+
+test('a host without the room to resolve a point does not blame the holder', (t) => {
+  const mesh = new DeltaMesh()
+  refuseResolves(mesh, 'aa-1')
+  must(mesh.typed('bb-1', 'replica.delete', { name: 'aa/web' }))
+  mesh.run(30_000)
+  t.like(mesh.context('aa-1').points.marksOf(mesh.id), {
+    unprotected: { kind: 'late', why: 'aa-1 has no room: its disk is full' },
+  })
 })
 
 test('a restore passes over a holder that has lost a block, and only an export takes its damaged images', (t) => {
