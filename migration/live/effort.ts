@@ -17,7 +17,7 @@ const FAST_BYTES_PER_MS = 100 * MBIT
 const HARD_FACTOR = 2
 
 /** A frame that is used this soon has not left the building. */
-const LAN_TRIP_MS = 10
+export const LAN_TRIP_MS = 10
 
 type Link = {
   /** The last piece had to wait for room. */

@@ -40,8 +40,14 @@ export const FRAME_STREAM_BYTES_MAX = FRAME_STREAM_BYTES + BLOCK_BYTES + 512
 // Also when nothing can be compressed.
 assert(FRAME_STREAM_BYTES_MAX + 16 * 1024 < FRAME_BYTES_MAX)
 
-/** Of pages: the part of their bytes that is not zeros, and the part that crosses the link. */
-export type MemoryShares = { readonly used: number; readonly onWire: number }
+/** Each of these is a share of the bytes of some pages. */
+export type MemoryShares = {
+  /** This share is not zeros. */
+  readonly used: number
+  readonly onWire: number
+  /** This share crosses the link besides, if no page is looked up. */
+  readonly savedByLookUps?: number
+}
 
 /**
  * Pages from all over the memory compress less well than the neighbours in a frame. Their compression ratio to this power is that of a
@@ -55,14 +61,22 @@ export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
   const found = find(pages)
   const all = found.map((_, at) => pages.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES))
   const isUsed = all.map((page) => Buffer.compare(page, zeros) !== 0)
-  const sent = all.filter((_, at) => isUsed[at] === true && found[at] === undefined)
+  const shareOnWire = (isFound: boolean): number =>
+    packedPages(all.filter((_, at) => isUsed[at] === true && (found[at] !== undefined) === isFound)) /
+    all.length
+  return {
+    used: isUsed.filter(Boolean).length / all.length,
+    onWire: shareOnWire(false),
+    savedByLookUps: shareOnWire(true),
+  }
+}
+
+/** Returns the size of these pages after compression, counted in pages. */
+function packedPages(sent: Uint8Array[]): number {
   const none = new Uint8Array()
   const frame = { isLast: true, checksum: 0, layout: none, sources: none, bytes: none, pages: sent }
   const ratio = sent.length === 0 ? 0 : packFrame(layFrame(frame)).length / (sent.length * BLOCK_BYTES)
-  return {
-    used: isUsed.filter(Boolean).length / all.length,
-    onWire: (ratio ** NEIGHBOURS_EXPONENT * sent.length) / all.length,
-  }
+  return ratio ** NEIGHBOURS_EXPONENT * sent.length
 }
 
 export class MemoryEncoder {

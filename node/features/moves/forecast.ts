@@ -136,13 +136,23 @@ function* estimateMemory(
       }),
     )
   const order = { to, images: imagesOf(images), memoryBytes, ...(isDirect ? { isDirect } : { whenListed }) }
-  const { used, onWire } = yield* waitFor<MemoryShares>((done) =>
+  const {
+    used,
+    onWire,
+    savedByLookUps = 0,
+  } = yield* waitFor<MemoryShares>((done) =>
     ports.drivers.of(vm.id).transfer?.estimateMemory(vm.id, order, done),
   )
   const wireBytes = Math.round(onWire * memoryBytes)
   // Without the newest lists, pages count as sent that the move will find on the disks. That is seldom more than half of them.
   const unsureBytes = isListed || isDirect ? 0 : wireBytes / 2
-  return { usedBytes: used * memoryBytes, wireBytes, unsureBytes, isDirect }
+  return {
+    usedBytes: used * memoryBytes,
+    wireBytes,
+    unsureBytes,
+    savedBytes: savedByLookUps * memoryBytes,
+    isDirect,
+  }
 }
 
 type Findings = {

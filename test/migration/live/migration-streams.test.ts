@@ -2,6 +2,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
+import type { MemoryShares } from '../../../migration/ram/encoder.ts'
 import { GuestDecoder, GuestEncoder } from '../../../migration/live/guest-codec.ts'
 import type { ReadChunks } from '../../../migration/live/image-blocks.ts'
 import { type Codecs, openMigrationStreams } from '../../../migration/live/migration-streams.ts'
@@ -175,7 +176,7 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
   const { migrationStreams } = stage.start('a')
   const page = 4_096
   const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), incompressible(page, 1)])
-  let shares = { used: 0, onWire: 0 }
+  let shares: MemoryShares = { used: 0, onWire: 0 }
   await stage.settle(
     migrationStreams
       .estimateMemory({ ...order, peer: 'b' }, Promise.resolve(pages))
@@ -183,6 +184,7 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
   )
   t.is(shares.used, 0.5)
   t.is(Math.round(shares.onWire * 8), 1)
+  t.is(Math.round((shares.savedByLookUps ?? 0) * 8), 3)
 })
 
 test('goes on after every cut', async (t) => {

@@ -4,6 +4,7 @@
  * forecast.ts measures what can be measured beforehand. The rest is in UNKNOWNS. One formula gives the figures of a move for any values of
  * those. The unknowns are independent, so they are seldom all at their worst: a range adds up the squares of what each of them does alone.
  */
+import { LAN_TRIP_MS } from '../../../../migration/live/effort.ts'
 import type { JobView, MoveForecast, Range } from '../../../rpc/views.ts'
 
 const MIB = 1024 ** 2
@@ -13,6 +14,8 @@ const UNKNOWNS = {
   bytes: { low: 0.65, likely: 1, high: 1.3 },
   /** Share that crosses of what the hosts had no time to compare. */
   unsure: { low: 0, likely: 1, high: 1 },
+  /** This share of the memory is not looked up, on a link as short as a LAN. A move skips that work whenever such a link has room. */
+  skipped: { low: 0, likely: 0, high: 1 },
   /** What a running guest changes meanwhile, as a share of those bytes. At the high end it takes 40 % of the link. */
   changes: { low: 0, likely: 0.1, high: 0.7 },
   /** Besides, for messages and the state of devices, and for a guest of which the destination has nearly everything. */
@@ -70,6 +73,8 @@ export type MemoryCost = {
   readonly wireBytes: number
   /** This part of `wireBytes` may not cross after all. */
   readonly unsureBytes: number
+  /** The look-up of pages saves this much on the wire. */
+  readonly savedBytes?: number
   /** The memory crosses in QEMU's own stream. */
   readonly isDirect?: boolean
 }
@@ -170,8 +175,10 @@ function moveOf(terms: Terms, guess: Guess): Move {
     warm: 2 * startMs + pauseMs,
     live: 2 * startMs + pauseMs,
   }[guest]
+  // These bytes take no time, because they are sent only while the link has room.
+  const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
-    wireBytes: diskBytes + sent(memory),
+    wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),
     ms: TRIPS.before * tripMs + disksMs + memoryMs + handoverMs,
     downtimeMs,
   }
