@@ -22,15 +22,14 @@ const ROUNDS_MAX = 12
 
 /**
  * A source that has restarted counts its rounds from the beginning. The destination confirms a number that it knows without a look at the
- * images, so its first answer may be about other ones. This gives the round a number that is new to the destination.
- *
- * @returns Whether the round has to be sent again.
+ * images, so its first answer may be about other ones. This function gives the first capture after a restart a number that is new to the
+ * destination, and returns true if it has done so.
  */
 export function renumberRound(source: Source, answered: number | undefined): boolean {
-  const isInDoubt = source.hasLostRounds === true && source.round > 0 && answered !== undefined
+  if (source.hasLostRounds !== true || source.round === 0 || answered === undefined) return false
   source.hasLostRounds = false
-  if (isInDoubt) source.round = answered + 1
-  return isInDoubt
+  source.round = answered + 1
+  return true
 }
 
 /**
@@ -44,11 +43,12 @@ export function endRound(source: Source, round: number | undefined): boolean {
   const roundMs = source.nowMs - (source.roundBeganMs ?? -Infinity)
   const isLeftToStream = source.whyCold === '' && roundMs < SHORT_ROUND_MS
   const isLast = source.round > 0 && (bytes <= SMALL_ROUND_BYTES || !isShrinking || isLeftToStream)
+  const areEnough = source.round >= ROUNDS_MAX
   // The first images are those of the base, which says nothing about what the guest writes.
   if (source.round > 0) source.lastRoundBytes = bytes
   source.receivedBytes = source.cost.wireBytes
   source.round = round ?? 0
-  return round === undefined || source.wanted === 'stopped' || isLast || round >= ROUNDS_MAX
+  return round === undefined || source.wanted === 'stopped' || isLast || areEnough
 }
 
 /** Before the move, for a guest that writes about as much as an idle server. @param bytes What it has written so far, on the wire. */

@@ -120,7 +120,7 @@ export type Source = Costs &
     roundBeganMs?: number | undefined
     /** Number of `seeds`. */
     round: number
-    /** This host has restarted, and has not heard yet which numbers its earlier rounds have used. */
+    /** This host has restarted, so it does not know yet which images the destination has (`renumberRound`). */
     hasLostRounds?: boolean
     /** What the destination has received before this round, and in the one before. */
     receivedBytes: number
@@ -662,7 +662,8 @@ function cutOver(source: Source): SourceEffect[] {
 
 function seedAgain(source: Source, images: DiskState): SourceEffect[] {
   const discard = discardSeeds(source, images)
-  if (source.seeds.length === images.length && hasImages(source.seeds, imagesOf(images)))
+  const isUnchanged = source.seeds.length === images.length && hasImages(source.seeds, imagesOf(images))
+  if (isUnchanged && source.hasLostRounds !== true)
     return source.answer?.isOutdated ? enter(source, 'seeding') : cutOver(source)
   source.seeds = images
   source.round++

@@ -238,6 +238,12 @@ test('a source that was restarted continues after the rounds of its destination'
   t.like(stepSource(source, { kind: 'captured', images })[0], { message: { round: 4 } })
 })
 
+test('a source that was restarted sends its disks even if they have not changed, and after any number of rounds', (t) => {
+  const source = startSource(terms, { images: undefined })
+  t.deepEqual(stepSource(source, seeded(12)), [update])
+  t.like(stepSource(source, { kind: 'captured', images: base })[0], { message: { images: base, round: 13 } })
+})
+
 for (const earlier of [1, 3])
   test(`a source that was restarted after round ${earlier} does not take that round for its new capture`, (t) => {
     const source = startSource({ ...terms, base: [] }, { images: undefined })
