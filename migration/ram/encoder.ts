@@ -42,10 +42,10 @@ assert(FRAME_STREAM_BYTES_MAX + 16 * 1024 < FRAME_BYTES_MAX)
 
 /** Each of these is a share of the bytes of some pages. */
 export type MemoryShares = {
-  /** This share is not zeros. */
+  /** This share lies in pages that contain something other than zeros. */
   readonly used: number
   readonly onWire: number
-  /** This share crosses the link besides, if no page is looked up. */
+  /** If no page is looked up, this share crosses the link in addition to `onWire`. */
   readonly savedByLookUps?: number
 }
 

@@ -19,6 +19,7 @@ import { isFull } from '../images/store/quota.ts'
 import { showVm } from '../vms/list.ts'
 import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
+import { imagesToFetch } from './host/delta-chains.ts'
 import { imagesIn } from './host/holdings.ts'
 import type { Context } from './context.ts'
 
@@ -115,7 +116,12 @@ export function* resolvePoint(context: Context, job: Job, found: Found, evenDama
 /** A holder without room cannot resolve a point, but it can still send its chains. */
 function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<Point> {
   const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
-  yield* pullPoint(context, job, stored, otherHolders(context, found))
+  const images = imagesToFetch(stored, undefined)
+  usePoint(context, job, stored)
+  // The chains are deleted when the job has ended, unless something else refers to them.
+  using chains = new DisposableStack()
+  chains.defer(() => context.retention.discard(imagesIn(stored)))
+  yield* pullImages(context, job, images, otherHolders(context, found))
   job.phase('hashing')
   for (;;) {
     job.endIfCancelled('the hashing of the recovery point')

@@ -14,7 +14,7 @@ const UNKNOWNS = {
   bytes: { low: 0.65, likely: 1, high: 1.3 },
   /** Share that crosses of what the hosts had no time to compare. */
   unsure: { low: 0, likely: 1, high: 1 },
-  /** This share of the memory is not looked up, on a link as short as a LAN. A move skips that work whenever such a link has room. */
+  /** This share of the memory is not looked up. A move skips that work while a link with the round trip of a LAN has room. */
   skipped: { low: 0, likely: 0, high: 1 },
   /** What a running guest changes meanwhile, as a share of those bytes. At the high end it takes 40 % of the link. */
   changes: { low: 0, likely: 0.1, high: 0.7 },

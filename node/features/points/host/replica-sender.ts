@@ -82,6 +82,7 @@ type Stream = {
   /** When the VM last had nothing that the holder lacks, or else when replication began. */
   completeMs: number | undefined
   failures: number
+  /** `sinceMs` is Infinity while the failure is not the holder's. */
   failure: { readonly why: string; readonly sinceMs: number } | undefined
   /** No peer of the mesh fits the target, so waiting for the rpo would only delay the news. */
   lacksHolder: boolean
@@ -317,14 +318,14 @@ export class ReplicaSender {
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
   }
 
-  /** @param at The peer at which it has failed. */
+  /** Notes a failure, which has happened at the peer `at`. */
   #fail(stream: Stream, failure: Failure, at = stream.holder): void {
     const nowMs = this.#holdings.uptimeMs()
     const name = uniqueName(this.#ports.agreement.mesh.state, at ?? '') ?? stream.target
     const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
     // A budget or a fault of this host is no reason for another holder, which would need all data again.
     const isHolderBlameless = failure.code === 'BUDGET_SPENT' || at !== stream.holder
-    const sinceMs = isHolderBlameless ? nowMs : (stream.failure?.sinceMs ?? nowMs)
+    const sinceMs = isHolderBlameless ? Infinity : Math.min(nowMs, stream.failure?.sinceMs ?? nowMs)
     stream.failure = { why, sinceMs }
     stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
   }

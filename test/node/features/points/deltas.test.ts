@@ -157,13 +157,15 @@ function refuseResolves(mesh: DeltaMesh, at: string): void {
 test('the new host of a VM resolves a replica whose holder has no room for that', (t) => {
   const mesh = new DeltaMesh('1h', 3)
   const count = mesh.count(mesh.id)
-  mesh.untilReplicated()
+  const delta = mesh.untilReplicated().disks[0]?.image ?? ''
   refuseResolves(mesh, 'bb-1')
   mesh.host('aa-1').cutPower()
   mesh.run(40_000)
   mesh.done('aa-2', 'vm.failover', { name: mesh.id, force: true })
   mesh.until('it runs', () => mesh.whereRuns(mesh.id).length > 0)
   t.true(mesh.count(mesh.id) >= count)
+  mesh.run(70_000)
+  t.false(['aa-2', 'aa-3'].some((at) => mesh.host(at).manifests.has(delta)))
 })
 
 test('a host without the room to resolve a point does not blame the holder', (t) => {
