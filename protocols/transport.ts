@@ -67,6 +67,8 @@ export type Transport = {
   watch(handler: (peer: PeerId, up: boolean, isUnused: boolean) => void): void
   /** The smoothed round-trip time to a connected peer, once it is measured. It outlasts a connection that was closed as unused. */
   rttMs(peer: PeerId): number | undefined
+  /** This is the quickest round trip since the peer is connected. A transport whose round trips do not vary leaves it out. */
+  minRttMs?(peer: PeerId): number | undefined
   /** The part of the packets to a connected peer that are lost on the way, 0 to 1; undefined while it is not known. */
   packetLoss(peer: PeerId): number | undefined
   /** Bulk that was exchanged with a connected peer. The counts begin again when it connects again. */

@@ -289,6 +289,10 @@ export class Libp2pTransport implements Transport {
     return this.#roundTrips.rttMs(peer)
   }
 
+  minRttMs(peer: PeerId): number | undefined {
+    return this.#roundTrips.minRttMs(peer)
+  }
+
   hostOf(peer: PeerId): string | undefined {
     if (!this.#up.has(peer)) return undefined
     const connection = this.connections.control(peer)

@@ -41,6 +41,7 @@ export function blamingTransport(
     connected: () => transport.connected(),
     watch: (handler) => transport.watch(handler),
     rttMs: (peer) => transport.rttMs(peer),
+    minRttMs: (peer) => transport.minRttMs?.(peer),
     packetLoss: (peer) => transport.packetLoss(peer),
     bulkBytes: (peer) => transport.bulkBytes(peer),
     path: (peer) => transport.path(peer),

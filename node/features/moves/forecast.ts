@@ -177,6 +177,7 @@ function forecastOf(
     ...measured,
     bytesPerSecond,
     rttMs: rttMs ?? ports.transport.rttMs(host) ?? 0,
+    minRttMs: ports.transport.minRttMs?.(host),
     takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
     memory,

@@ -91,6 +91,8 @@ type Terms = {
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
+  /** A move judges its link by the quickest round trip, which busy hosts do not lengthen. */
+  readonly minRttMs?: number | undefined
   readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
   /** This is the size of the guest's whole memory. */
@@ -142,7 +144,7 @@ function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: 
 
 function moveOf(terms: Terms, guess: Guess): Move {
   const { comparedBytes = 0, overlayBytes = 0, slowness = 1, takeTrips = TAKE_TRIPS } = terms
-  const { guest, memory = NO_MEMORY, memoryBytes = Infinity } = terms
+  const { guest, memory = NO_MEMORY, memoryBytes = Infinity, minRttMs = terms.rttMs } = terms
   const changes = guest === 'off' ? 0 : guess('changes')
   const sent = ({ wireBytes, unsureBytes = 0 }: Pick<Terms, 'wireBytes' | 'unsureBytes'>): number =>
     (wireBytes - (1 - guess('unsure')) * unsureBytes) * guess('bytes') * (1 + changes)
@@ -176,7 +178,7 @@ function moveOf(terms: Terms, guess: Guess): Move {
     live: 2 * startMs + pauseMs,
   }[guest]
   // These bytes take no time, because they are sent only while the link has room.
-  const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
+  const skippedBytes = minRttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
     wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),
     ms: TRIPS.before * tripMs + disksMs + memoryMs + handoverMs,

@@ -64,8 +64,8 @@ test('the top of the time of a live move is at most four times its bottom', (t) 
 
 test('on a link as short as a LAN, the range of the bytes allows for pages that are not looked up', (t) => {
   const memory = { ...MEMORY, savedBytes: 200e6 }
-  const mostAt = (rttMs: number) =>
-    figuresOf({ ...LINK, rttMs, wireBytes: 0, guest: 'live', memory }).ranges?.wireBytes.high ?? NaN
+  const mostAt = (minRttMs: number) =>
+    figuresOf({ ...LINK, minRttMs, wireBytes: 0, guest: 'live', memory }).ranges?.wireBytes.high ?? NaN
   t.true(mostAt(1) > 215e6)
   t.true(mostAt(80) < 30e6)
 })
