@@ -43,7 +43,9 @@ export async function measureForecasts(
         await ours.lab.set(link)
         // It would remember the speed of the last link.
         await ours.restart(route[1])
-        forecasts.add(`${link.rateMbit} Mbit/s, ${link.rttMs} ms`, await ours.move(vm, route, { mode }))
+        const move = await ours.move(vm, route, { mode })
+        forecasts.add(`${link.rateMbit} Mbit/s, ${link.rttMs} ms`, move)
+        print(`${move.forecast.seconds} s were likely; phases: ${move.phases}`)
         route = [route[1], route[0]]
       }
     return forecasts.rows(FORECASTS[kind])

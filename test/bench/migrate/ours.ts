@@ -5,7 +5,7 @@
 import { readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { JobView, MoveForecast, StatusView } from '../../../node/rpc/views.ts'
+import type { JobView, MoveForecast, PeerView } from '../../../node/rpc/views.ts'
 import { machineFolder, readProcesses } from '../../../node/drivers/common/machine-folder.ts'
 import { isAlive } from '../../../node/base/processes.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
@@ -101,10 +101,13 @@ export class Ours {
   async restart(site: string): Promise<void> {
     await this.#mesh.end(this.#peer(site), 'SIGTERM')
     await this.#mesh.up(this.#peer(site))
-    await until(`${site} to see the others`, async () => {
-      const { peersAlive } = await this.#mesh.ask<StatusView>(this.#peer(site), 'status')
-      return peersAlive === this.#peers.size
-    })
+    // The peer that dials has a connection before the other one has it.
+    for (const other of this.#peers.values())
+      await until(`${other.name} to be connected to ${site}`, async () => {
+        const peers = await this.#mesh.ask<PeerView[]>(other, 'peer.list')
+        const wanted = peers.filter(({ name }) => other.name === site || name === site)
+        return wanted.every(({ rttMs }) => rttMs !== null)
+      })
   }
 
   /** Leaves a site that the VM has left nothing of it but its image. */
