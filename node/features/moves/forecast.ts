@@ -67,8 +67,6 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   // The comparison and the test of the link are bulk data themselves.
   const spent = budgets.spentOn(plan.host)
   if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
-  // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
-  const rttMs = ports.transport.rttMs(plan.host)
   const slowness = ports.watchSlowness()
   const askCost = (images: DiskState, memoryBytes: number) =>
     ask(
@@ -105,7 +103,7 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   // Where one host waits for the other, the slower one decides.
   const slowest = Math.max(slowness(), cost.value.slowness ?? 0)
   const measured = { ...cost.value, bytesPerSecond, overlayBytes, slowness: slowest }
-  return forecastOf(context, plan, { measured, memory, memoryBytes, rttMs })
+  return forecastOf(context, plan, { measured, memory, memoryBytes })
 }
 
 /** Whether the memory goes from QEMU to QEMU if the link is fast enough. */
@@ -161,14 +159,12 @@ type Findings = {
   readonly memory: MemoryCost | undefined
   /** This is the size of the guest's whole memory. */
   readonly memoryBytes: number
-  /** Undefined when the hosts were not connected before. */
-  readonly rttMs: number | undefined
 }
 
 function forecastOf(
   context: Context,
   { host, limit, isRunning, mode: asked, whyCold }: Plan,
-  { measured, memory, memoryBytes, rttMs }: Findings,
+  { measured, memory, memoryBytes }: Findings,
 ): MoveForecast {
   const { config, ports } = context
   const mode = modeOf(asked, memory !== undefined)
@@ -176,8 +172,8 @@ function forecastOf(
   const figures = figuresOf({
     ...measured,
     bytesPerSecond,
-    rttMs: rttMs ?? ports.transport.rttMs(host) ?? 0,
-    minRttMs: ports.transport.minRttMs?.(host),
+    // The smoothed round trip remembers full queues and busy hosts for minutes, and the guest is paused while the queues are empty.
+    rttMs: ports.transport.minRttMs?.(host) ?? ports.transport.rttMs(host) ?? 0,
     takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
     memory,

@@ -28,6 +28,8 @@ const UNKNOWNS = {
   work: { low: 0.5, likely: 1, high: 1.9 },
   /** Factor on the hosts' work in a pause, which is so short that one slow flush or a busy CPU shows. */
   pause: { low: 0.15, likely: 1, high: 3 },
+  /** These bytes cross in a pause: the state of the devices, and the last pages and blocks. */
+  pauseBytes: { low: 0, likely: 0, high: MIB / 2 },
   /** Factor on the time from the power button to the end of the guest. Only the guest knows it. */
   shutdown: { low: 0.15, likely: 1, high: 2.5 },
 } satisfies Record<string, Record<'low' | 'likely' | 'high', number>>
@@ -51,8 +53,16 @@ const WORK_BYTES_PER_S = {
 const WORK_MS = { start: 1_200, pause: 200 }
 /** A guest with more memory runs more programs, each of which has to end. */
 const SHUTDOWN_MS = { perGiB: 8_000, most: 10_000 }
-/** Requests and proposals that follow each other before the guest stops, and while it is off. In a pause the offer goes one way. */
-const TRIPS = { before: 8, off: 6, pause: 0.5 }
+/** These count the requests and proposals that follow each other. */
+const TRIPS = {
+  /** Every move has these before the guest stops. */
+  before: 8,
+  /** A guest that runs adds a round of its disks, and the opening of the streams. */
+  running: 8,
+  off: 6,
+  /** In a pause the offer goes one way. */
+  pause: 0.5,
+}
 /** Of a take, where the group that decides is not known. */
 const TAKE_TRIPS = 1.5
 /** They arrive within a second over any link, so its speed need not be known. */
@@ -91,8 +101,6 @@ type Terms = {
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
-  /** A move judges its link by the quickest round trip, which busy hosts do not lengthen. */
-  readonly minRttMs?: number | undefined
   readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
   /** This is the size of the guest's whole memory. */
@@ -144,7 +152,7 @@ function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: 
 
 function moveOf(terms: Terms, guess: Guess): Move {
   const { comparedBytes = 0, overlayBytes = 0, slowness = 1, takeTrips = TAKE_TRIPS } = terms
-  const { guest, memory = NO_MEMORY, memoryBytes = Infinity, minRttMs = terms.rttMs } = terms
+  const { guest, memory = NO_MEMORY, memoryBytes = Infinity } = terms
   const changes = guest === 'off' ? 0 : guess('changes')
   const sent = ({ wireBytes, unsureBytes = 0 }: Pick<Terms, 'wireBytes' | 'unsureBytes'>): number =>
     (wireBytes - (1 - guess('unsure')) * unsureBytes) * guess('bytes') * (1 + changes)
@@ -162,7 +170,10 @@ function moveOf(terms: Terms, guess: Guess): Move {
     passMs(memory.usedBytes, memory.isDirect === true ? 'direct' : 'memory'),
   )
   const startMs = workMs(WORK_MS.start)
-  const pauseMs = guess('pause') * slowness * WORK_MS.pause + (TRIPS.pause + takeTrips) * tripMs
+  const pauseMs =
+    guess('pause') * slowness * WORK_MS.pause +
+    (TRIPS.pause + takeTrips) * tripMs +
+    sendMs(guess('pauseBytes'))
   const shutdownMs =
     guess('shutdown') * Math.min(SHUTDOWN_MS.most, (SHUTDOWN_MS.perGiB * memoryBytes) / (1024 * MIB))
   const downtimeMs = {
@@ -178,10 +189,10 @@ function moveOf(terms: Terms, guess: Guess): Move {
     live: 2 * startMs + pauseMs,
   }[guest]
   // These bytes take no time, because they are sent only while the link has room.
-  const skippedBytes = minRttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
+  const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
     wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),
-    ms: TRIPS.before * tripMs + disksMs + memoryMs + handoverMs,
+    ms: (TRIPS.before + (guest === 'off' ? 0 : TRIPS.running)) * tripMs + disksMs + memoryMs + handoverMs,
     downtimeMs,
   }
 }

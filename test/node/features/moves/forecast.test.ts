@@ -64,8 +64,8 @@ test('the top of the time of a live move is at most four times its bottom', (t) 
 
 test('on a link as short as a LAN, the range of the bytes allows for pages that are not looked up', (t) => {
   const memory = { ...MEMORY, savedBytes: 200e6 }
-  const mostAt = (minRttMs: number) =>
-    figuresOf({ ...LINK, minRttMs, wireBytes: 0, guest: 'live', memory }).ranges?.wireBytes.high ?? NaN
+  const mostAt = (rttMs: number) =>
+    figuresOf({ ...LINK, rttMs, wireBytes: 0, guest: 'live', memory }).ranges?.wireBytes.high ?? NaN
   t.true(mostAt(1) > 215e6)
   t.true(mostAt(80) < 30e6)
 })
@@ -91,7 +91,7 @@ test('each range surrounds its figure, and a slow host or a large overlay moves 
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
   t.deepEqual(expectedDowntime('', LINK, 256 * MIB), {
     expectedStandstillMs: 360,
-    standstillRangeMs: { low: 181, high: 791 },
+    standstillRangeMs: { low: 181, high: 839 },
   })
   t.is(expectedDowntime('it was asked for', LINK, 256 * MIB).expectedStandstillMs, 4_099)
   t.is(expectedDowntime(undefined, LINK, 256 * MIB).expectedStandstillMs, null)
