@@ -28,8 +28,8 @@ const UNKNOWNS = {
   work: { low: 0.5, likely: 1, high: 1.9 },
   /** Factor on the hosts' work in a pause, which is so short that one slow flush or a busy CPU shows. */
   pause: { low: 0.15, likely: 1, high: 3 },
-  /** These bytes cross in a pause: the state of the devices, and the last pages and blocks. */
-  pauseBytes: { low: 0, likely: 0, high: MIB / 2 },
+  /** This share of PAUSE_REST has to cross in a pause. */
+  rest: { low: 0, likely: 0, high: 1 },
   /** Factor on the time from the power button to the end of the guest. Only the guest knows it. */
   shutdown: { low: 0.15, likely: 1, high: 2.5 },
 } satisfies Record<string, Record<'low' | 'likely' | 'high', number>>
@@ -55,14 +55,14 @@ const WORK_MS = { start: 1_200, pause: 200 }
 const SHUTDOWN_MS = { perGiB: 8_000, most: 10_000 }
 /** These count the requests and proposals that follow each other. */
 const TRIPS = {
-  /** Every move has these before the guest stops. */
-  before: 8,
-  /** A guest that runs adds a round of its disks, and the opening of the streams. */
-  running: 8,
-  off: 6,
+  /** These come before the guest stops. A guest that runs adds a round of its disks, and its memory adds the opening of a stream. */
+  before: { off: 8, cold: 12, warm: 16, live: 16 },
+  off: 9,
   /** In a pause the offer goes one way. */
   pause: 0.5,
 }
+/** The state of the devices and the last pages can be this large, and TCP needs these round trips to open its window for them. */
+const PAUSE_REST = { bytes: MIB / 2, trips: 2 }
 /** Of a take, where the group that decides is not known. */
 const TAKE_TRIPS = 1.5
 /** They arrive within a second over any link, so its speed need not be known. */
@@ -170,21 +170,20 @@ function moveOf(terms: Terms, guess: Guess): Move {
     passMs(memory.usedBytes, memory.isDirect === true ? 'direct' : 'memory'),
   )
   const startMs = workMs(WORK_MS.start)
+  const restMs = sendMs(PAUSE_REST.bytes) + PAUSE_REST.trips * tripMs
   const pauseMs =
-    guess('pause') * slowness * WORK_MS.pause +
-    (TRIPS.pause + takeTrips) * tripMs +
-    sendMs(guess('pauseBytes'))
+    guess('pause') * slowness * WORK_MS.pause + (TRIPS.pause + takeTrips) * tripMs + guess('rest') * restMs
   const shutdownMs =
     guess('shutdown') * Math.min(SHUTDOWN_MS.most, (SHUTDOWN_MS.perGiB * memoryBytes) / (1024 * MIB))
   const downtimeMs = {
     off: 0,
-    cold: shutdownMs + startMs + TRIPS.off * tripMs + sendMs(Math.min(diskBytes, LAST_BYTES)),
+    cold: shutdownMs + startMs / 2 + TRIPS.off * tripMs + sendMs(Math.min(diskBytes, LAST_BYTES)),
     warm: pauseMs + (changes / (1 + changes)) * memoryMs,
     live: pauseMs,
   }[guest]
   const handoverMs = {
     off: startMs,
-    cold: downtimeMs,
+    cold: startMs / 2 + downtimeMs,
     warm: 2 * startMs + pauseMs,
     live: 2 * startMs + pauseMs,
   }[guest]
@@ -192,7 +191,7 @@ function moveOf(terms: Terms, guess: Guess): Move {
   const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
     wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),
-    ms: (TRIPS.before + (guest === 'off' ? 0 : TRIPS.running)) * tripMs + disksMs + memoryMs + handoverMs,
+    ms: TRIPS.before[guest] * tripMs + disksMs + memoryMs + handoverMs,
     downtimeMs,
   }
 }
@@ -218,6 +217,8 @@ export function expectedDowntime(
   if (whyCold === undefined) return { expectedStandstillMs: null, standstillRangeMs: null }
   const terms = {
     ...link,
+    // The rate of the job is often that of the hosts' work, which says nothing about the few bytes of a pause.
+    ...(whyCold === '' && { bytesPerSecond: Infinity }),
     memoryBytes,
     wireBytes: LAST_BYTES,
     guest: whyCold === '' ? 'live' : 'cold',
