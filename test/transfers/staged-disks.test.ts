@@ -134,7 +134,8 @@ test.serial('a base that was begun is deleted with its move, and never passes fo
 
 test.serial('the size of a disk hardly changes how long its last step takes', async (t) => {
   const sizes = await Promise.all(
-    [4 * GIB, 400 * GIB].map(async (bytes) => {
+    // The middle of both disks lies beyond the tables that an overlay gets in advance, so both last steps have to add one.
+    [8 * GIB, 800 * GIB].map(async (bytes) => {
       const { disks, image, isSame } = await hostIn(t, bytes)
       const base = await image('write -q -P 1 0 16M')
       const first = await image(`write -q -P 2 ${bytes - GIB} 4M`)
@@ -154,6 +155,6 @@ test.serial('the size of a disk hardly changes how long its last step takes', as
       if (n === 1) await t.notThrowsAsync(isSame(handle, last))
     }
   const [small = 0, large = 0] = sizes.map(({ taken }) => Math.min(...taken))
-  t.log(`4 GiB: ${small.toFixed(0)} ms, 400 GiB: ${large.toFixed(0)} ms`)
+  t.log(`8 GiB: ${small.toFixed(0)} ms, 800 GiB: ${large.toFixed(0)} ms`)
   t.true(large < 1.2 * small, `${large} ms after ${small} ms`)
 })
