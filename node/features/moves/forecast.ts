@@ -81,16 +81,17 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const isLive = transfer !== undefined && plan.isRunning && plan.whyCold === ''
   // A question about the memory alone has the destination test the link. It remembers the result.
   const tested = isLive ? yield* spawn(askCost([], memoryBytes)) : undefined
-  const captured = yield* attempt(capture(context, vm))
-  if (!captured.ok) refuse(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host)))
-  const { images, overlayBytes } = captured.value
-  discardLater(context, imagesOf(images))
   function* testedSpeed(): Routine<number | null> {
     // A failure shows again when the disks are compared.
     const link = tested && (yield* attempt(tested.join()))
     return link?.ok === true ? link.value.bytesPerSecond : null
   }
+  // Inside a site this test decides how the move sends the memory. It ends before the capture, beside which a fast link would seem slow.
   const isDirect = mayBeDirect(context, vm, plan) && ((yield* testedSpeed()) ?? 0) >= DIRECT_BYTES_PER_S_MIN
+  const captured = yield* attempt(capture(context, vm))
+  if (!captured.ok) refuse(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host)))
+  const { images, overlayBytes } = captured.value
+  discardLater(context, imagesOf(images))
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
