@@ -122,7 +122,7 @@ export class Libp2pTransport implements Transport {
       },
     )
     this.#shaper = shaper
-    const minRttMs = (peer: PeerId): number | undefined => this.#roundTrips.minRttMs(peer)
+    const minRttMs = (peer: PeerId): number | undefined => this.minRttMs(peer)
     const openPulseSocket = async (peer: PeerId): Promise<Channel | undefined> => {
       const opened = await this.#openSocket(peer, PULSE)
       return opened?.ok === true ? opened.value : undefined

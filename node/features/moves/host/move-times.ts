@@ -55,10 +55,11 @@ const WORK_MS = { start: 1_200, pause: 200 }
 const SHUTDOWN_MS = { perGiB: 8_000, most: 10_000 }
 /** These count the requests and proposals that follow each other. */
 const TRIPS = {
-  /** These come before the guest stops. A guest that runs adds a round of its disks, and its memory adds the opening of a stream. */
+  /** These round trips come before the guest stops. A guest that runs adds a round of its disks, and its memory adds the opening of a stream. */
   before: { off: 8, cold: 12, warm: 16, live: 16 },
+  /** A cold move takes these round trips while its guest is off. */
   off: 9,
-  /** In a pause the offer goes one way. */
+  /** The pause of a live move includes half a round trip, in which the offer travels to the destination. */
   pause: 0.5,
 }
 /** The state of the devices and the last pages can be this large, and TCP needs these round trips to open its window for them. */
@@ -175,6 +176,7 @@ function moveOf(terms: Terms, guess: Guess): Move {
     guess('pause') * slowness * WORK_MS.pause + (TRIPS.pause + takeTrips) * tripMs + guess('rest') * restMs
   const shutdownMs =
     guess('shutdown') * Math.min(SHUTDOWN_MS.most, (SHUTDOWN_MS.perGiB * memoryBytes) / (1024 * MIB))
+  // A cold move does about half of the work of `startMs` while its guest is off.
   const downtimeMs = {
     off: 0,
     cold: shutdownMs + startMs / 2 + TRIPS.off * tripMs + sendMs(Math.min(diskBytes, LAST_BYTES)),
