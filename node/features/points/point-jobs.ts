@@ -21,6 +21,7 @@ import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesToFetch } from './host/delta-chains.ts'
 import { imagesIn } from './host/holdings.ts'
+import type { ResolvedPoint } from './host/resolver.ts'
 import type { Context } from './context.ts'
 
 /** Between two questions whether the site's log has a leader again. */
@@ -110,11 +111,12 @@ export function* resolvePoint(context: Context, job: Job, found: Found, evenDama
   }
   job.endIfCancelled('the hashing of the recovery point')
   if (fullHolder === undefined || holders.some(({ peer }) => peer === self)) return refuse(failure as Failure)
-  return yield* resolveHere(context, job, found, fullHolder)
+  const { isDamaged, point } = yield* resolveHere(context, job, found, fullHolder)
+  return isDamaged && !evenDamaged ? refuse(damagedPoint(point)) : point
 }
 
 /** A holder without room cannot resolve a point, but it can still send its chains. */
-function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<Point> {
+function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<ResolvedPoint> {
   const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
   const images = imagesToFetch(stored, undefined)
   usePoint(context, job, stored)
@@ -126,7 +128,7 @@ function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId):
   for (;;) {
     job.endIfCancelled('the hashing of the recovery point')
     const resolved = yield* context.points.resolver.resolveWithin(stored, WORK_LOOK_MS)
-    if (resolved !== undefined) return resolved.isDamaged ? refuse(damagedPoint(stored)) : resolved.point
+    if (resolved !== undefined) return resolved
   }
 }
 
