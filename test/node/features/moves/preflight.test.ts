@@ -231,3 +231,22 @@ test('a full disk at either end is named with its host, also by a forecast', (t)
     t.deepEqual(mesh.whereRuns(id), ['aa-1'])
   }
 })
+
+test('inside a site the forecast captures no disk while the link is tested', (t) => {
+  const mesh = new Mesh()
+  mesh.running('web', 'aa-1')
+  const steps: string[] = []
+  mesh.context('aa-2').speeds.from = (_peer, done) =>
+    void mesh.world.after(1_000, () => {
+      steps.push('tested')
+      done(50_000_000)
+    })
+  const { drivers } = mesh.context('aa-1').ports
+  const capture = drivers.capture.bind(drivers)
+  drivers.capture = (...args) => {
+    steps.push('capturing')
+    return capture(...args)
+  }
+  mesh.value('aa-1', 'vm.forecast', { name: 'web', to: 'aa-2' })
+  t.deepEqual(steps.slice(0, 2), ['tested', 'capturing'])
+})
