@@ -1,6 +1,6 @@
 /**
- * Keeps the options of `init` and `join` in the configuration file that every later command reads, and with them the systemd
- * unit. An existing file is never changed: the operator adds the options that it lacks.
+ * Saves the options of `init` and `join` in the configuration file, which later commands and the systemd unit read. An
+ * existing file is never changed: the operator adds the missing options.
  */
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -11,13 +11,19 @@ import { CONFIG_KEYS, defaultConfigFile, type Flags, type Key, nested } from '..
 import type { Io } from './invocation.ts'
 import { makeFolder } from '../../storage/files/system/folders.ts'
 
-/** `up` reads the name from the data folder. */
+/** Keys that are not written to the configuration file. `up` reads the peer's name from the data folder. */
 const KEPT_ELSEWHERE: ReadonlySet<Key> = new Set(['name'])
 
-/** `written`: the new file; `lacks`: what an existing file would need, as YAML; neither if there is nothing to keep. */
+/**
+ * The result of saving the options. `written` is the path of a new file. `lacks` is the YAML that the existing `file`
+ * needs. Neither is set if there is nothing to save.
+ */
 export type Kept = { readonly written?: string; readonly lacks?: string; readonly file?: string }
 
-/** @param usual The file to write; tests pass another one than that of the host. */
+/**
+ * Writes the typed options to a new configuration file, or returns the options that an existing file lacks.
+ * @param usual The file to write. Tests pass a path other than the host's.
+ */
 export async function keepOptions(
   { file, typed }: Pick<Read, 'file' | 'typed'>,
   flags: Flags,
@@ -26,7 +32,8 @@ export async function keepOptions(
 ): Promise<Kept> {
   const text = yamlOf(typed)
   if (file !== undefined) return text === '' ? {} : { lacks: text, file }
-  // Another data folder is for a second peer, or for a trial: the file would move every later command there.
+  // A custom data folder is for a second peer or an experiment. No file is written, because it would direct every later
+  // command to that folder.
   const isElsewhere = flags['data-dir'] !== undefined || (env['GODWIT_DATA_DIR'] ?? '') !== ''
   if (isElsewhere || existsSync(usual)) return {}
   makeFolder(dirname(usual))
@@ -38,7 +45,7 @@ const HEAD = `# Options of this peer, as godwit init or godwit join got them. Af
 # godwit config show --origin prints every key, its value and where that comes from.
 `
 
-/** The keys in the order of the manual; empty for none. */
+/** Returns the typed options as YAML, in the order of the manual, or an empty string if there are none. */
 function yamlOf(typed: Typed): string {
   const keys = CONFIG_KEYS.filter(({ key }) => typed.has(key) && !KEPT_ELSEWHERE.has(key))
   return keys.length === 0 ? '' : stringify(nested(keys.map(({ key }) => [key, typed.get(key)] as const)))

@@ -2,7 +2,7 @@
 import { CONFIG_KEYS, type ConfigKey } from '../base/config/config-keys.ts'
 import type { OptionRow } from './command.ts'
 
-/** Flags of every command. */
+/** Keys that are already flags of every command. */
 const GLOBAL = new Set(['data-dir', 'socket'])
 
 const VALUES: Readonly<Record<ConfigKey['kind'], string>> = {
@@ -14,7 +14,7 @@ const VALUES: Readonly<Record<ConfigKey['kind'], string>> = {
   labels: ' <key=value>',
   limits: ' <rate>',
 }
-/** Lists of something else than addresses of libp2p. */
+/** The placeholders in the help for list flags whose values are not multiaddrs. */
 const LISTED: Readonly<Record<string, string>> = {
   bridge: ' <name>',
   signers: ' <key>',

@@ -5,14 +5,14 @@ import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../endpoints/control/
 import type { JobView } from '../rpc/views.ts'
 import { clean, jsonText } from '../base/text.ts'
 
-/** Exit status if only a part of the answer is there, or of the work is done. */
+/** The exit status for an incomplete answer, or for work that is only partly done. */
 export const PARTIAL = 7
 /** Exit status after Ctrl-C. */
 export const INTERRUPTED = 130
 /** A shell adds this to the number of the signal that has ended a program. */
 export const SIGNALLED = 128
 
-/** A failure that arrives as an envelope, as that of a job on another peer. */
+/** An error that is already an error envelope, such as the failure of a job on another peer. */
 export class Refused extends Error {
   override readonly name = 'Refused'
   readonly envelope: ErrorEnvelope
@@ -31,7 +31,7 @@ export function envelopeOf(error: unknown, peer: string): ErrorEnvelope {
   return error instanceof Refused ? error.envelope : errorEnvelope(failureOf(error), peer)
 }
 
-/** A job has only the code and the text of its failure. */
+/** Builds an error for a failed job, which records only the code and the text of its failure. */
 export function failureOfJob(job: JobView): Refused {
   const code = job.code || (job.state === 'cancelled' ? 'MOVE_CANCELLED' : 'INTERNAL')
   const exit = Object.hasOwn(RULES, code) ? exitOf({ code } as Failure) : 1
@@ -50,16 +50,19 @@ export function printError(envelope: ErrorEnvelope, json: boolean): string {
   return clean(`godwit: ${where}${withoutSystemCall(message)}\n${hint}`)
 }
 
-/** Node's text names the file a second time: `a.pub: ENOENT: no such file or directory, open 'a.pub'`. */
+/**
+ * Removes the error code and system call from a file error. Node's message names the file a second time: `a.pub:
+ * ENOENT: no such file or directory, open 'a.pub'`.
+ */
 export const withoutSystemCall = (message: string): string =>
   message.replace(/^(.+): E[A-Z]+: ([^,]+), \w+ '\1'$/, '$1: $2')
 
-/** Undefined after a failure with one of these codes. */
+/** Resolves to the answer, or to undefined if the request fails with one of `codes`. */
 export const unless = <T>(codes: readonly Failure['code'][], answer: Promise<T>): Promise<T | undefined> =>
   answer.catch((error: unknown) => {
     if (codes.includes(failureOf(error).code)) return undefined
     throw error
   })
 
-/** Undefined if a peer is too old for the request. */
+/** Resolves to the answer, or to undefined if a peer is too old for the request. */
 export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> => unless(['UNSUPPORTED'], answer)

@@ -1,4 +1,4 @@
-/** Commands that reach into a guest. */
+/** Commands that access a guest: `vm console`, `vm exec`, `vm cp`, `vm ssh`, `vm forward` and `vm logs`. */
 import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'

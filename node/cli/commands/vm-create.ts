@@ -221,10 +221,13 @@ const downloadsOf = ({ downloads = [], site }: Answer<'vm.create'>): string[] =>
       `image ${image.name} is at site ${image.site}: ${site} downloads up to ${humanBytes(image.dataBytes)} of it`,
   )
 
-/** Those of another site, whose host fetches the images once it has the VM. */
+/**
+ * Asks the operator whether another site may download the images of the new VM, and returns whether to go on. The host
+ * at that site fetches the images once it has the VM.
+ */
 async function agreesToDownloads(session: Session, order: object): Promise<boolean> {
   if (!asksOperator(session) || session.has('dryRun') || !(await mayBeAway(session))) return true
-  // The command itself reports a refusal.
+  // An error of this dry run is ignored, because the real request reports the same refusal.
   const lines = await session
     .get('vm.create', { ...order, dryRun: true }, ANSWER_MS)
     .then(downloadsOf, () => [])
@@ -236,7 +239,7 @@ async function withKeys(session: Session, spec: Partial<Pick<NewSpec, 'cloudInit
   if (files.length === 0) return spec
   const { keysIn, withSshKeys } = await import('../../vm/ssh-keys.ts')
   const keys = files.flatMap((file) => {
-    // The key itself, as other programs take it.
+    // The flag's value may be the key itself instead of a file name, as other programs accept it.
     const isKey = /\sAAAA|PRIVATE KEY/.test(file)
     const read = keysIn(isKey ? file : readText(session.io, file))
     return 'why' in read ? usage(`${isKey ? '--ssh-key' : file}: ${read.why}`) : read
@@ -274,7 +277,10 @@ const SPEC_FLAGS = [
   'setting',
 ] as const
 
-/** From --file. `name`: of the new VM, where the file shows an existing one. */
+/**
+ * Reads and parses the spec given with --file. If the file is the output of `vm show` for an existing VM, `name` is the
+ * name of the new VM.
+ */
 export async function readSpec(
   session: Session,
   name?: string,
@@ -316,7 +322,10 @@ async function fromFile(session: Session): Promise<object> {
   return { ...spec, cloudInit: { ...spec.cloudInit, userData } }
 }
 
-/** `vm show` leaves out the user data, which the host of the VM that it shows still has. */
+/**
+ * Returns the spec with the user data of the VM `shown`. The output of `vm show` omits user data, so it is fetched from
+ * that VM's host.
+ */
 async function withUserDataOf(session: Session, spec: NewSpec, shown: string | undefined): Promise<object> {
   if (shown === undefined) return spec
   try {
@@ -324,13 +333,16 @@ async function withUserDataOf(session: Session, spec: NewSpec, shown: string | u
     return { ...spec, cloudInit: { ...spec.cloudInit, userData } }
   } catch (error) {
     if (!(error instanceof GodwitError)) throw error
-    // The peer refuses the spec, and says where to get it.
+    // The peer will refuse the incomplete spec, and its error says where to get the user data.
     session.note(`its user data cannot be read: ${error.message}`)
     return spec
   }
 }
 
-/** A VM's own rule replaces that of its site, so it starts from that. */
+/**
+ * Returns the protection rule for `--rpo 0`. A VM's own rule replaces its site's rule, so the result extends the site's
+ * rule.
+ */
 async function synchronousRule(session: Session): Promise<object> {
   if (await mayBeAway(session)) return { rpo: '0' }
   const { site: _, ...rule } = await session.get('site.protect', { changes: {} })
@@ -367,7 +379,7 @@ async function fromFlags(session: Session): Promise<object> {
   }
 }
 
-/** From the flags that `run` has too. */
+/** Builds the spec keys for the flags that `vm create` and `run` share. */
 export async function commonKeys(session: Session, nics: readonly Nic[]): Promise<object> {
   await checkSizes(session)
   return {

@@ -1,4 +1,7 @@
-/** Flags of `vm set` that change disks. They become the whole list of disks, in which each that stays has its slot. */
+/**
+ * Flags of `vm set` that change disks. They are turned into the VM's complete list of disks, in which every remaining
+ * disk names its slot.
+ */
 import type { Answer } from '../../rpc/operations.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import type { OptionRow } from '../command.ts'
@@ -8,7 +11,7 @@ import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
 import { BUSES } from '../../vm/spec-options.ts'
 import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 
-/** `vm create` has it too. */
+/** The --bus flag, shared by `vm set` and `vm create`. */
 export const BUS_FLAG: OptionRow = {
   flags: '--bus <[disk=]bus>',
   summary: 'bus of its disks: virtio, scsi or sata; 1=sata for disk 1 alone',
@@ -56,7 +59,7 @@ export const changesDisks = (session: Session): boolean =>
     (flag) => session.values[flag] !== undefined,
   )
 
-/** A disk of a shown spec that names no slot has that of its position. */
+/** Returns the disks of a spec with explicit slots. A disk that names no slot gets its position in the list. */
 export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
   disks.map((disk, index) => ({ slot: index, ...disk }))
 
@@ -108,7 +111,7 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
   return withBuses<Disk>(session, [...withVolumes(session, changed), ...added, ...drives])
 }
 
-/** A volume that is attached already gets the new mount. */
+/** Adds the volumes given with --volume to `disks`. A volume that is already attached gets the new mount options. */
 function withVolumes(session: Session, disks: readonly Disk[]): Disk[] {
   const all = [...disks]
   for (const given of session.list('volume').map(volumeOf)) {
@@ -120,7 +123,10 @@ function withVolumes(session: Session, disks: readonly Disk[]): Disk[] {
   return all
 }
 
-/** Where disks are added to a VM, a bus without a number is for those alone: the guest may not boot from another. */
+/**
+ * Applies the --bus flags to `disks`. When disks are added to a VM, a bus without a disk number applies only to the new
+ * disks, because the guest might not boot from another bus.
+ */
 export function withBuses<D extends object>(
   session: Session,
   disks: readonly (D & { slot?: number | undefined; media?: string | undefined })[],
@@ -155,7 +161,10 @@ function newImageOf(session: Session, spec: VmSpec): string | undefined {
 
 const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i
 
-/** A spec reads a number alone as MiB, and nobody who types `--add-disk 20` means that. */
+/**
+ * Returns `size`, or throws a usage error if it has no unit. A spec reads a bare number as MiB, which is not what
+ * `--add-disk 20` intends.
+ */
 export const withUnit = (flag: string, size: string): string =>
   /\d$/.test(size) ? usage(`${flag} ${size}: write a unit, as in ${size}GiB`) : size
 

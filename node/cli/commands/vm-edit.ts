@@ -1,5 +1,5 @@
 /**
- * `vm edit`: the spec in the operator's editor. What differs afterwards is sent like the flags of `vm set`.
+ * `vm edit`: opens a VM's spec in the operator's editor. The changes are sent like the flags of `vm set`.
  *
  * Invariant: an edited text is deleted only once it has taken effect.
  */
@@ -60,7 +60,8 @@ async function edit(session: Session): Promise<number> {
   const apply = async (): Promise<number> => {
     await runEditor(session, editor, file)
     const text = read()
-    // The defaults of a new VM are not those of this one.
+    // If the text omits `machine` or `cpuModel`, the VM keeps its values, which may differ from the defaults of a new
+    // VM.
     const {
       machine = shown.machine,
       cpuModel = shown.cpuModel,
@@ -100,7 +101,10 @@ async function textFor(spec: VmSpec, digest: string): Promise<string> {
   ].join('\n')
 }
 
-/** Through a shell, as git does: $EDITOR may have options. Ctrl-C is for the editor meanwhile. */
+/**
+ * Runs the editor through a shell, as git does, because $EDITOR may contain options. Meanwhile the CLI leaves Ctrl-C to
+ * the editor.
+ */
 async function runEditor({ io }: Session, editor: string, file: string): Promise<void> {
   const listen = io.onInterrupt(() => {})
   const terms = { stdio: 'inherit', cwd: io.cwd, env: io.env } as const
@@ -115,7 +119,7 @@ async function runEditor({ io }: Session, editor: string, file: string): Promise
 
 type Keys = Readonly<Record<string, unknown>>
 
-/** The merge patch (RFC 7396) that turns one into the other. */
+/** Returns the merge patch (RFC 7396) that turns `before` into `after`. */
 export function patchOf(before: Keys, after: Keys): Keys {
   const keys = [...new Set([...Object.keys(before), ...Object.keys(after)])]
   return Object.fromEntries(

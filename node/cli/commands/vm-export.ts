@@ -1,10 +1,11 @@
 /**
- * `vm export` and `vm import`: a VM as a folder of files that other programs read too. Imports from other programs are in ../imports/.
+ * `vm export` and `vm import`: write and read a VM as a folder of files that other programs can read too. Imports from
+ * other programs are in ../imports/.
  *
  *   vm.yaml              its spec with the user data; `image` of each disk names a file of the folder. Written last
  *   disk0.qcow2 …        by slot, or .raw; a disc is an .iso
- *   uefi-variables.fd    if it has any
- *   tpm.state            if it has a TPM
+ *   uefi-variables.fd    if the VM has UEFI variables
+ *   tpm.state            if the VM has a TPM
  */
 import { lstat, mkdir, readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, extname, join, resolve } from 'node:path'
@@ -35,7 +36,7 @@ import { isContainer, sharesKernel } from '../../vm/runtimes.ts'
 const SPEC_FILE = 'vm.yaml'
 const VARIABLES_FILE = 'uefi-variables.fd'
 const TPM_FILE = 'tpm.state'
-/** The files hold all secrets of the guest. */
+/** Only the owner may read an export, because its files hold all secrets of the guest. */
 const PRIVATE = { file: 0o600, folder: 0o700 }
 
 export const VM_EXPORT_COMMANDS: readonly Command[] = [
@@ -145,14 +146,20 @@ async function exportVm(session: Session): Promise<number> {
   }
 }
 
-/** The usual advice for a full disk frees space in the data folder, which is no help here. */
+/**
+ * Replaces the advice of a DISK_FULL error about the export folder. The usual advice frees space in the data folder,
+ * which would not help.
+ */
 function inFolder(error: unknown, folder: string): unknown {
   const envelope = envelopeOf(error, '')
   if (envelope.code !== 'DISK_FULL' || !envelope.message.includes(`${folder}/`)) return error
   return new Refused({ ...envelope, next: 'the same command with a folder that has more room' })
 }
 
-/** Also what a peer was writing when it was killed: the next export would refuse the folder for it. */
+/**
+ * Deletes the files of a failed export, including partial files that a killed peer left. Otherwise the next export
+ * would refuse the folder as not empty.
+ */
 async function removeFiles(folder: string, names: readonly string[]): Promise<void> {
   const isOwn = (file: string): boolean =>
     names.some((name) => file === name || (file.startsWith(`${name}.`) && file.endsWith(PARTIAL)))
@@ -160,7 +167,10 @@ async function removeFiles(folder: string, names: readonly string[]): Promise<vo
     await rm(join(folder, file), { force: true })
 }
 
-/** @param place Returns the path of a file that is about to be written. */
+/**
+ * Writes the files of an export, and returns the exit status.
+ * @param place Returns the path of a file that is about to be written.
+ */
 async function writeFiles(
   session: Session,
   choice: object | undefined,
@@ -207,7 +217,7 @@ async function writeFiles(
     }
   }
   const { stringify } = await import('yaml')
-  // A spec without a layout asks for the newest.
+  // `machine` is always written, because importing a spec without it would select the newest machine layout.
   const text = stringify({ ...spec, machine: spec.machine ?? 1, disks }, { lineWidth: 0 })
   const path = place(SPEC_FILE)
   await onFile(path, () => writeWhole(path, (file) => file.writeFile(text), PRIVATE.file))
@@ -234,10 +244,11 @@ async function importVm(session: Session): Promise<number> {
   if (spec !== written) session.note(`${spec.name} gets isolation vm: a host does not mount imported disks`)
   const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false
-  // The rule was stored before, so it stays valid. `vm.create` would refuse it as a new one, and `vm.import` does not.
+  // An ambiguous retention rule gets only a warning, because the exported VM already had it. `vm.create` would refuse
+  // it as a new rule, but `vm.import` accepts it.
   const misread = whyMisread(spec.protect)
   if (misread !== undefined) session.warn([misread])
-  // All that can be refused is, before hours of reading.
+  // All checks that can refuse the import run first, because reading the disks can take hours.
   const files = await Promise.all(spec.disks.map(({ image }) => diskFile(folder, image)))
   await checkImport(session, spec, start)
   if (session.has('dryRun')) {
@@ -274,14 +285,17 @@ async function importFile(session: Session, file: string, image: object, vm: New
   return exit === 0 ? end : { exit }
 }
 
-/** @throws GodwitError why the site would refuse the VM, whose images it does not have yet. */
+/**
+ * Checks that the site would accept the VM, before its images are imported.
+ * @throws GodwitError with the reason why the site would refuse the VM.
+ */
 export async function checkImport(session: Session, spec: NewSpec, start: boolean): Promise<void> {
-  // A container has no spec without its image.
+  // A container skips the dry run, because its spec is invalid without its image.
   if (!isContainer(spec)) await session.get('vm.create', { spec: forDryRun(spec), start, dryRun: true })
   const { site } = await session.get('status')
   if ((await session.get('vm.list')).some((vm) => vm.name === spec.name && vm.site === site))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
-  // One that exists would be attached in place of the file.
+  // Refuses volume names that are taken, because the existing volume would be attached instead of the imported file.
   for (const name of spec.disks.flatMap(({ volume }) => volume ?? []))
     if ((await session.get('volume.list', { site })).volumes.some((each) => each.name === name))
       throw new GodwitError({ code: 'NAME_TAKEN', what: 'volume', name })
@@ -302,7 +316,7 @@ async function specIn(session: Session, folder: string): Promise<NewSpec> {
   return name === spec.name ? spec : copiedSpec(spec as VmSpec, name, false)
 }
 
-/** The spec without its images, which are not imported yet, and without its `keep` rules. */
+/** Returns the spec without its images, which are not imported yet, and without its `keep` rules. */
 function forDryRun(spec: NewSpec): NewSpec {
   const tried = structuredClone(spec)
   delete tried.protect?.keep
@@ -310,7 +324,10 @@ function forDryRun(spec: NewSpec): NewSpec {
   return { ...tried, disks: spec.disks.map(({ sizeMiB = 1 }) => ({ sizeMiB })) }
 }
 
-/** Undefined for a blank disk. A spec from elsewhere names no file outside its folder. */
+/**
+ * Returns the path of a disk's file, or undefined for a blank disk. The spec comes from elsewhere, so it must not name
+ * a file outside its folder.
+ */
 async function diskFile(folder: string, image: string | undefined): Promise<string | undefined> {
   if (image === undefined) return undefined
   if (basename(image) !== image)
@@ -348,13 +365,16 @@ async function variablesIn(folder: string, spec: NewSpec): Promise<string | unde
   })?.toString('base64')
 }
 
-/** The signature of a firmware volume, whose header also has its length. That of arm64 is blank until its firmware has run. */
+/**
+ * Checks that a file of UEFI variables is complete, by the signature and the length in the header of its firmware
+ * volume. On arm64 the file is all zeros until the firmware has run.
+ */
 const isWholeFlash = (bytes: Buffer): boolean =>
   bytes.toString('latin1', 40, 44) === '_FVH'
     ? bytes.readBigUInt64LE(32) <= bytes.length
     : bytes.equals(Buffer.alloc(UEFI_VARIABLES_BYTES_MAX))
 
-/** The header of swtpm ends with the length of the file. */
+/** Checks that a TPM state file is complete. The header that swtpm writes ends with the length of the file. */
 const isWholeTpm = (bytes: Buffer): boolean => bytes.length > 10 && bytes.readUInt32BE(6) === bytes.length
 
 async function onFile<T>(path: string, run: () => Promise<T>): Promise<T> {

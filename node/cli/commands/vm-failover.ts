@@ -1,4 +1,4 @@
-/** `vm failover`: says what is lost, and then brings the VM of a lost host back. */
+/** `vm failover`: reports which data will be lost, and then recovers the VMs of a lost host. */
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
 import { stopOrder } from '../../reconcile/stop-order.ts'
@@ -63,7 +63,7 @@ async function failOver(session: Session): Promise<number> {
   }
   if (session.text('as') !== undefined || session.text('point') !== undefined)
     usage('--as and --point are for one VM')
-  // One that cannot come back fails in its turn, and holds up no other.
+  // A VM that cannot be recovered reports its error in its turn, and does not block the other VMs.
   const asked = new Map(names.map((name) => [name, planned(session, name)]))
   const settled = await Promise.allSettled(asked.values())
   const plans = settled.flatMap((each, at) =>
@@ -106,7 +106,7 @@ function explain(session: Session, plans: readonly FailoverPlan[]): void {
 }
 
 async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promise<boolean> {
-  // The peer refuses a takeover without force.
+  // The peer refuses a takeover without --force, so the question leaves such VMs out.
   const done = plans.filter(({ mode }) => mode === 'fork' || session.has('force'))
   if (session.has('dryRun') || done.length === 0) return true
   const hosts = [...new Set(done.map(({ to }) => to))]

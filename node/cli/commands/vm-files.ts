@@ -1,4 +1,4 @@
-/** `vm files`: single files of a recovery point. */
+/** `vm files`: lists or reads individual files in a recovery point. */
 import type { Command } from '../command.ts'
 import { VM } from './arguments.ts'
 import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'

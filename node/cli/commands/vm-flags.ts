@@ -10,7 +10,7 @@ import { readBytes, textOf } from '../input/text-input.ts'
 import { type Nic, nicOf } from './nic-flag.ts'
 import { flagOf } from '../../base/config/config-keys.ts'
 
-/** Flags that both commands have. */
+/** Hardware flags that `vm create` and `vm set` share. */
 export const MACHINE_FLAGS = {
   memory: { flags: '--memory <size>', summary: 'memory of the guest: 512MiB, 2GiB' },
   cpus: { flags: '--cpus <count>', summary: 'number of virtual CPUs' },
@@ -46,7 +46,7 @@ export const NAME_FLAGS: readonly OptionRow[] = [
   },
 ]
 
-/** The keys that NAME_FLAGS have set, with `none` for an empty list. */
+/** Returns the spec keys that NAME_FLAGS set. An empty list becomes the value of the parameter `none`. */
 export function namesOf(session: Session, none: null | undefined): Record<string, unknown> {
   const [devices, tags, services] = ['device', 'tag', 'service'].map((flag) => {
     const written = session.list(flag)
@@ -58,7 +58,7 @@ export function namesOf(session: Session, none: null | undefined): Record<string
 
 const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)
 
-/** One for each row of spec-options.ts, and two for a switch. */
+/** One flag for each row of spec-options.ts. Switches and removable options also get a `--no-` flag. */
 export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
   const [flag, { summary }] = [flagOf(key), option]
   if ('isSwitch' in option)
@@ -76,7 +76,7 @@ export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
   ]
 })
 
-/** The keys that OPTION_FLAGS have set, with null for one that is removed. The peer checks their values. */
+/** Returns the spec keys that OPTION_FLAGS set, with null for a key to remove. The peer validates the values. */
 export function optionsOf({ values }: Session): Record<string, unknown> {
   const given: Record<string, unknown> = {}
   for (const [key, option] of OPTIONS) {
@@ -90,7 +90,7 @@ export function optionsOf({ values }: Session): Record<string, unknown> {
   return given
 }
 
-/** What --machine latest stands for at a peer that does not say. */
+/** The layout that `--machine latest` selects on an older peer, which does not report its latest layout. */
 const LATEST_OF_OLDER = 2
 
 export async function machineOf(session: Session): Promise<number | undefined> {
@@ -109,7 +109,10 @@ export function cpusOf(session: Session): number | undefined {
   return cpus === undefined ? undefined : Number(cpus)
 }
 
-/** The peer would name the key of the spec, and only after the download of an image. */
+/**
+ * Validates the size flags. The peer's error would name the spec key instead of the flag, and would come only after an
+ * image is downloaded.
+ */
 export async function checkSizes(session: Session): Promise<void> {
   const { parseSize } = await import('../../vm/spec-size.ts')
   for (const flag of ['memory', 'disk', 'diskSize'])
@@ -118,13 +121,16 @@ export async function checkSizes(session: Session): Promise<void> {
         usage(`--${flagOf(flag)} ${size}: write a size, such as 512MiB or 2GiB`)
 }
 
-/** Undefined without --nic. */
+/** Parses the --nic flags, or returns undefined if there are none. */
 export function nicsOf(session: Session): Nic[] | undefined {
   const written = session.list('nic')
   return written.length === 0 ? undefined : written.map(nicOf)
 }
 
-/** The value of each --label by its key; null for `key-`, which removes a label where `removes` allows it. */
+/**
+ * Returns the value of each --label by its key. If `removes` is set, `key-` is accepted and yields null, which removes
+ * the label.
+ */
 export const labelsOf = (session: Session, removes = false): Record<string, string | null> =>
   labelsIn(session.list('label'), '--label', removes)
 
@@ -146,7 +152,10 @@ export function labelsIn(
   return Object.fromEntries(labels)
 }
 
-/** Ports are forwarded by the first card that has any, or else by the first of kind user, which is added where there is none. */
+/**
+ * Sets `forwards` on the first NIC that already forwards ports, or else on the first NIC of kind `user`. Adds such a
+ * NIC if there is none.
+ */
 export function withForwards(nics: readonly Nic[], forwards: readonly string[]): Nic[] {
   if (forwards.length === 0) return [...nics]
   const used = nics.findIndex((nic) => (nic.forwards ?? []).length > 0)
@@ -155,7 +164,10 @@ export function withForwards(nics: readonly Nic[], forwards: readonly string[]):
   return nics.map((nic, index) => (index === at ? { ...nic, forwards } : nic))
 }
 
-/** From --user-data or --raw-user-data; undefined without them. A spec contains text, so gzip is unpacked here. */
+/**
+ * Reads the file of --user-data or --raw-user-data, or returns undefined if neither is given. A gzip file is unpacked
+ * here, because a spec holds text.
+ */
 export async function userDataOf(session: Session): Promise<string | undefined> {
   const [checked, raw] = [session.text('userData'), session.text('rawUserData')]
   if (checked !== undefined && raw !== undefined) usage('give --user-data or --raw-user-data, not both')

@@ -33,10 +33,13 @@ export function healthFlagOf(session: Session): string | undefined {
   return session.list('health').length > 0 ? '--health' : key && flagFor(key)
 }
 
-/** What the VM has besides these flags. */
+/** The VM's NICs and whether it already has checks. The health flags are validated against both. */
 type Rest = { readonly nics: Parameters<typeof whyUnreachable>[1]; readonly hasChecks: boolean }
 
-/** As a merge patch: null removes `health`. Undefined without these flags. */
+/**
+ * Returns the health flags as a merge patch, in which null removes `health`. Returns undefined if no health flag is
+ * given.
+ */
 export function healthOf(session: Session, { hasChecks, nics }: Rest): object | null | undefined {
   const [first, checks] = [healthFlagOf(session), session.list('health')]
   if (first === undefined) return undefined

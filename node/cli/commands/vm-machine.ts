@@ -31,7 +31,7 @@ import { CONTAINER_FLAGS, containerOf, SIDECAR_FLAG } from './container-flags.ts
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
-/** Takes away what a VM has: `--nic none`. */
+/** The flag value that removes all NICs or forwards of a VM, as in `--nic none`. */
 const NONE = 'none'
 
 export const VM_MACHINE_COMMANDS: readonly Command[] = [
@@ -99,14 +99,15 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** The VM with the spec on which a change builds. */
+/** Reads the VM and the spec on which a change is based. */
 type Read = () => Promise<Answer<'vm.show'>>
 
 async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
   const waiting = await queueFor(session, name)
-  // A queued command builds on a copy, which reading again does not change.
+  // A queued command is based on a cached copy of the spec. Reading that copy again would not resolve a conflict, so
+  // there is no retry.
   return waiting === undefined
     ? retryOnConflict(session, (bind) => setOnce(session, bind))
     : setOnce(session, boundTo, waiting)
@@ -136,7 +137,7 @@ async function setOnce(
       autostart: session.values['autostart'],
       policy: session.text('policy'),
       failover: session.text('failover'),
-      // As a merge patch: null removes a label.
+      // The labels are a merge patch, in which null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
       ...(sidecar === undefined ? { container: keys } : { sidecars: keys && { [sidecar]: keys } }),
@@ -158,7 +159,10 @@ async function setOnce(
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
 }
 
-/** Says when they take effect. Images that only other sites have are downloaded first. */
+/**
+ * Sends changes of a spec to the peer, and prints when they take effect. Images that only other sites have are
+ * downloaded first.
+ */
 export async function sendChanges(
   session: Session,
   params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
@@ -203,7 +207,10 @@ export async function sendChanges(
   return 0
 }
 
-/** A pull names an image at this site, which is no help to a VM of another. */
+/**
+ * Rethrows `error`. If a VM of another site lacks an image, the error is rewritten to advise a pull at that site,
+ * because a pull at this site would not help.
+ */
 async function unlessPullable(session: Session, name: string, error: unknown): Promise<never> {
   const failure = failureOf(error)
   if (failure.code !== 'NOT_FOUND' || failure.what !== 'image') throw error
@@ -216,10 +223,13 @@ async function unlessPullable(session: Session, name: string, error: unknown): P
   })
 }
 
-/** The host waits a minute for a recovery point in progress. */
+/** The timeout for hot-plugging. The host may first wait a minute for a recovery point in progress. */
 const PLUG_MS = 120_000
 
-/** Also keys whose values the spec had already: they may still wait for the next start. */
+/**
+ * Applies the changes to the running guest. This includes keys whose values the spec already had, because those may
+ * still be waiting for the next start.
+ */
 async function plugged(
   session: Session,
   changed: Answered<Answer<'vm.set'>>,
@@ -240,14 +250,17 @@ async function plugged(
   return { ...changed, value: { ...changed.value, atOnce: [...atOnce, ...keys], atNextStart: waiting } }
 }
 
-/** `nics`: those that this command gives it. */
+/** Returns the merge patch for the health flags. `nics` are the VM's new NICs, if this command sets any. */
 async function healthFor(session: Session, read: Read, nics: readonly Nic[] | undefined): Promise<unknown> {
   if (healthFlagOf(session) === undefined) return undefined
   const { spec } = await read()
   return healthOf(session, { nics: nics ?? spec.nics, hasChecks: spec.health !== undefined })
 }
 
-/** Forwards belong to a card, so those of the VM are read when only --forward is given. */
+/**
+ * Returns the NICs that --nic and --forward ask for. Forwards belong to a NIC, so the VM's current NICs are read if
+ * only --forward is given.
+ */
 async function cardsOf(session: Session, read: Read): Promise<readonly Nic[] | undefined> {
   const forwards = session.list('forward')
   const isWithout = session.list('nic').join() === NONE

@@ -124,7 +124,7 @@ function move(session: Session): Promise<number> {
   return session.has('dryRun') ? plan(session, params) : startMove(session, params)
 }
 
-/** Only what was typed: an older peer does not know the others. */
+/** Returns only the move options that the operator typed, because an older peer may not know all options. */
 function typedOptionsOf(session: Session): object {
   const [hours, pause, ifBusy] = ['cutoverWindow', 'maxDowntime', 'onNonconverge'].map((flag) =>
     session.text(flag),
@@ -146,7 +146,7 @@ function checksOf(session: Session): object {
   return { checks, ...(ifCheckFails === 'stay' && { ifCheckFails }) }
 }
 
-/** Time for a few attempts over a slow link. */
+/** The default length of `--cutover-window cheapest`, which allows a few attempts over a slow link. */
 const CHEAPEST_HOURS = '2'
 
 function cheapestOf(text: string): { cheapestHours: number } | undefined {
@@ -161,7 +161,10 @@ function windowOf(text: string): { from: number; until: number } {
   return parseHours(text) ?? usage(`--cutover-window ${text}: write two times of the day: 02:00-04:00`)
 }
 
-/** With --dry-run the forecast is all that is wanted: disks are read, and a terabyte is compared in 20 s. */
+/**
+ * How long --dry-run waits for the forecast, which is its only purpose. The forecast reads the disks, and compares a
+ * terabyte in 20 s.
+ */
 const WHOLE_FORECAST_MS = 120_000
 
 export function bridgesOf(session: Session): Record<string, string> {
@@ -182,10 +185,10 @@ function whatHappens({ state }: VmView, { mode, whyCold = '' }: Partial<MoveFore
   return `powered off, then started there${whyCold === '' ? '' : `: ${whyCold}`}`
 }
 
-/** One answer over a slow link. */
+/** The timeout of each lookup in a dry run, enough for one answer over a slow link. */
 const PLAN_MS = 10_000
 
-/** Changes nothing, and fails as the move would. */
+/** Prints the plan of a move for --dry-run. It changes nothing, and fails where the real move would be refused. */
 async function plan(
   session: Session,
   params: { mode: string; name: string; to: string; bwlimit?: number | undefined },

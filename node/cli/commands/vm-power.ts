@@ -41,7 +41,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     method: 'vm.start',
     waits: true,
     kind: 'vm',
-    // A peer of the first release does not know `force`.
+    // `force` is sent only when set, because a peer of the first release does not know it.
     params: ({ vm }, { force }) => ({ name: vm, ...(force === true && { force }) }),
   },
   {

@@ -88,7 +88,7 @@ export const PROTECT_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** A merge patch for a rule. */
+/** Returns the flags as a merge patch for a protection rule. */
 function changesOf(session: Session): Record<string, unknown> {
   const every = storedSpan(session.text('every'))
   const given = { every, keep: session.text('keep'), ...replicasOf(session) }
@@ -129,7 +129,7 @@ async function protectVm(session: Session): Promise<number> {
   const before = await session.get('vm.show', { name })
   const isChanged = Object.keys(changes).length > 0 || (reset ?? failover) !== undefined
   if (isChanged) await changeRule(session, name, { changes, reset, failover })
-  // By id: a move to another site, or a new name, may follow the change at once.
+  // The VM is read again by id, because it may be renamed or moved to another site right after the change.
   const after = isChanged ? await session.get('vm.show', { name: before.vm.id }) : before
   const { protect: rule = {}, spec, vm } = after
   const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
@@ -150,7 +150,7 @@ async function protectVm(session: Session): Promise<number> {
   return 0
 }
 
-/** Those of --replica that are peers of the site. */
+/** Returns the names of the peers of `site` that --replica names. */
 async function hostsNamed(session: Session, site: string): Promise<string[]> {
   const named = session.list('replica')
   if (named.length === 0) return []

@@ -1,4 +1,4 @@
-/** `vm replica`: the replicas that this peer holds. `vm protect` asks for them. */
+/** `vm replica`: lists and deletes the replicas that this peer holds. Replication is configured with `vm protect`. */
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'

@@ -1,4 +1,4 @@
-/** Commands that list the recovery points of a VM, and make a VM of one. */
+/** Commands that list the recovery points of a VM, restore the VM to a point, or clone it. */
 import type { Choice, PointView } from '../../rpc/operations/points.ts'
 import type { Command, OptionRow } from '../command.ts'
 import { agreed, nameInQuestion, YES_AT_TERMINAL } from '../input/confirmation.ts'
@@ -11,7 +11,7 @@ import { runJob } from './job.ts'
 
 export const DETACH = { flags: '--detach', summary: 'print the id of the job, and return at once' } as const
 
-/** Read by `choiceOf`. */
+/** The flags that select a recovery point. `choiceOf` reads them. */
 export const CHOICE_OPTIONS: readonly OptionRow[] = [
   {
     flags: '--at <time>',

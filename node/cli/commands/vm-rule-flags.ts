@@ -41,7 +41,10 @@ export const RULE_FLAGS: readonly OptionRow[] = [
   { flags: '--no-other-sites', summary: 'turn --other-sites off' },
 ]
 
-/** As a merge patch, in which null removes a key, unless it `isNew`. Undefined without these flags. */
+/**
+ * Returns the placement flags as a merge patch, in which null removes a key. For a new VM (`isNew`) the nulls are left
+ * out. Returns undefined if no placement flag is given.
+ */
 export function placementOf(session: Session, isNew = false): object | undefined {
   const lists = Object.entries(LISTS).flatMap(([key, { read }]): [string, unknown][] => {
     const texts = session.list(key)

@@ -1,4 +1,4 @@
-/** `vm seal`: gives a VM the values of its secrets for one more site, or again. */
+/** `vm seal`: encrypts the values of a VM's secrets for an additional site, or replaces the values for a site. */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
@@ -50,7 +50,7 @@ async function seal(session: Session): Promise<number> {
   return 0
 }
 
-/** The refusal does not repeat the text, which may be the value itself. */
+/** Parses one --secret flag. The error does not repeat the text, because the operator may have typed the secret itself. */
 function sourceOf(text: string): [string, { file: string } | { env: string }] {
   const [, name = '', kind, place = ''] =
     /^([\w-]{1,63})=(file|env):(.+)$/.exec(text) ??

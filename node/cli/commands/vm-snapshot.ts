@@ -1,4 +1,4 @@
-/** `vm snapshot`: recovery points with a name. */
+/** `vm snapshot`: creates, lists, restores and deletes snapshots, which are named recovery points. */
 import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Command } from '../command.ts'
@@ -106,16 +106,20 @@ async function remove(session: Session): Promise<number> {
   return 0
 }
 
-/** Lines that are sorted or filtered would not form a tree. */
+/** Returns whether the snapshots can be drawn as a tree. Sorted or filtered rows would not form a tree. */
 const isWhole = (session: Session): boolean =>
   session.isText && session.text('sortBy') === undefined && session.list('filter').length === 0
 
-/** Each after its parent, with the lines before its name. An only child is not indented further, so a long chain stays narrow. */
+/**
+ * Orders snapshots so that each follows its parent, and puts the tree's lines in `branch`. An only child is not
+ * indented further, so a long chain stays narrow.
+ */
 function asTree(points: readonly PointView[]): (PointView & { branch: string })[] {
   const children = Map.groupBy(points, ({ parent }) => parent)
   const below = (parent: string, indent: string): (PointView & { branch: string })[] => {
     const own = children.get(parent) ?? []
-    // Two holders that could not reach each other may have given one name twice.
+    // Each name is expanded only once, because two peers that could not reach each other may have given two snapshots
+    // the same name.
     children.delete(parent)
     return own.flatMap((point, at) => {
       const [line, next] =

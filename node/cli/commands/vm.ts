@@ -107,13 +107,16 @@ export const VM_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** A guest without an agent is found in its host's tables after a second. */
+/**
+ * How long `vm show` waits for the guest's addresses. For a guest without an agent, the host needs a second to find
+ * them in its own tables.
+ */
 const ACCESS_MS = 4_000
 
 async function show(session: Session): Promise<number> {
   const name = session.word('vm')
   if (!session.has('userData')) {
-    // Only the VM's host knows the addresses of its guest, and the rest is shown without them.
+    // Only the VM's host knows the guest's addresses. If the host does not answer, the VM is shown without them.
     const addresses = session.get('vm.addresses', { name }, ACCESS_MS).catch(() => undefined)
     const shown = await session.ask('vm.show', { name }).catch(async (error: unknown) => {
       const failure = failureOf(error)
@@ -128,7 +131,8 @@ async function show(session: Session): Promise<number> {
   const answered = await session.ask('vm.user-data', { name })
   const { userData } = answered.value
   if (!session.isText) await session.show('user-data', answered)
-  // Unchanged for a file. A terminal would execute its control characters.
+  // A file or pipe gets the user data unchanged. For a terminal it is sanitised, because a terminal would execute
+  // control characters.
   else session.io.out(session.io.stdoutTty ? `${userData.split('\n').map(clean).join('\n')}\n` : userData)
   return 0
 }
@@ -176,7 +180,7 @@ async function removeOne(session: Session): Promise<number> {
     undefined,
     goesOn,
   )
-  // An older peer does not send it.
+  // A peer of an older release does not send `waitsFor`.
   const { waitsFor: host } = shownWithSites(answered.value)
   if (host) throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
   await session.show('vm-deleted', answered)

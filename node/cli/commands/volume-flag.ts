@@ -1,4 +1,4 @@
-/** `--volume`, which `vm create`, `vm set` and `run` have. */
+/** The `--volume` flag, shared by `vm create`, `vm set` and `run`. */
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 
@@ -8,7 +8,7 @@ export const VOLUME_FLAG: OptionRow = {
   repeat: true,
 }
 
-/** The disk of a spec for `NAME[:PATH][:ro]`. The peer checks the name and the path. */
+/** Parses `NAME[:PATH][:ro]` into a disk of a spec. The peer checks the name and the path. */
 export function volumeOf(text: string): { volume: string; mount?: string; readOnly?: true } {
   if (/^[/.~]/.test(text))
     usage(

@@ -1,4 +1,4 @@
-/** Commands for volumes. `--volume` attaches one (volume-flag.ts). */
+/** Commands that create, list, show and delete volumes. The flag that attaches a volume is in volume-flag.ts. */
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, nameInQuestion, YES } from '../input/confirmation.ts'
 import { PARTIAL, usage } from '../failures.ts'
@@ -101,7 +101,7 @@ async function create(session: Session): Promise<number> {
   const start = { disks: [{ image: session.text('image') }] }
   const ask = (from: object) =>
     session.ask('volume.create', { ...params, ...(from as typeof start).disks[0] })
-  // A download would bring the image to this site only.
+  // No image is downloaded for a volume of another site, because the download would bring the image only to this site.
   const answered = await (params.site === undefined ? withImages(session, start, ask) : ask(start))
   if (typeof answered === 'number') return answered
   await session.show('volume', answered)

@@ -1,4 +1,4 @@
-/** `godwit wait`: asks for a VM until its host has reported a state. */
+/** `godwit wait`: polls a VM until its host reports the wanted state. */
 import { failureOf } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { isInSync } from '../../vm/copy-advice.ts'
@@ -16,9 +16,9 @@ type Shown = { readonly vm: VmView; readonly spec: VmSpec; readonly protect?: Vm
 
 type Goal = {
   readonly isReached: (vm: VmView) => boolean
-  /** How far the VM is, for people; undefined when its state says it. */
+  /** Describes the VM's progress towards the goal. Without such a description, the VM's own state is shown. */
   readonly progress?: (vm: VmView) => { readonly state: string; readonly why: string } | undefined
-  /** The setting without which the VM can never reach this state, if it is missing, and the command that adds it. */
+  /** If the VM lacks a setting that it needs to reach the goal, returns that setting and the command that adds it. */
   readonly lacks?: (shown: Shown, name: string) => readonly [what: string, next: string] | undefined
 }
 
@@ -70,9 +70,12 @@ export const WAIT: Command = {
 }
 
 const LOOK_MS = 500
-/** Also a short --timeout gets one answer. */
+/** The minimum time to wait for an answer, so that even a short --timeout gets one answer. */
 const ANSWER_MS_MIN = 2_000
-/** While a VM changes sites, a peer may find it in neither. */
+/**
+ * How long NOT_FOUND is tolerated for a VM that was found before. While a VM moves between sites, a peer may find it in
+ * neither.
+ */
 const MISSING_MS = 10_000
 
 async function waitForVm(session: Session): Promise<number> {
@@ -114,5 +117,5 @@ async function waitForVm(session: Session): Promise<number> {
   throw wait.timeout(`the wait for ${name} to be ${wanted}`, `godwit vm show ${name}`)
 }
 
-/** Failures of a request that was passed on to the VM's site. */
+/** Transient failures of a request that was forwarded to the VM's site. They do not end the wait. */
 const PASSING: ReadonlySet<string> = new Set(['TIMEOUT', 'PEER_UNREACHABLE', 'NO_QUORUM'])

@@ -5,7 +5,10 @@ import { COMMANDS, NOUN_ALIASES, NOUNS } from '../commands.ts'
 
 export type Offer = { readonly value: string; readonly summary: string }
 
-/** `words` follow `godwit`; the last is being typed and may be empty. Candidates are not filtered by it: shells do that. */
+/**
+ * Returns the completion candidates for the `words` after `godwit`. The last word is being typed and may be empty. The
+ * shell filters the candidates by that word.
+ */
 export function offersFor(words: readonly string[], names: Names | undefined): readonly Offer[] | 'files' {
   const typed = words.at(-1) ?? ''
   const { command, given, option, path } = readWords(words.slice(0, -1))
@@ -63,11 +66,14 @@ const startsWith = (words: readonly string[], path: readonly string[]): boolean 
 const commandAt = (path: readonly string[]): Command | undefined =>
   ROWS.find(([words]) => words.length === path.length && startsWith(words, path))?.[1]
 
-/** `node` is `peer`. */
+/** Resolves an alias of a command's first word, such as `node` to `peer`. */
 const nounOf = (path: readonly string[], word: string): string =>
   (path.length === 0 && Object.keys(NOUN_ALIASES).find((noun) => NOUN_ALIASES[noun]?.includes(word))) || word
 
-/** Aliases are offered once their first letter is typed: there are as many as commands. */
+/**
+ * Returns the command words that may follow `path`. An alias is offered only once its first letter is typed, because
+ * aliases would double the list.
+ */
 function nextWords(path: readonly string[], typed: string): Offer[] {
   const found = new Map<string, string>()
   const isOffered = (value: string, command: Command): boolean =>
@@ -91,7 +97,7 @@ const allOptions = (command: Command | undefined): readonly OptionRow[] => [
   ...GLOBAL_OPTIONS,
 ]
 
-/** `-n, --lines <count>` is typed as `-n` or `--lines`. */
+/** Returns each spelling of an option: `-n` and `--lines` for `-n, --lines <count>`. */
 const flagsOf = ({ flags, summary }: OptionRow): Offer[] =>
   (flags.match(/(?<!\S)--?[A-Za-z][A-Za-z-]*/g) ?? []).map((value) => ({ value, summary }))
 

@@ -49,7 +49,7 @@ function filesAt(typed: string, io: Io): Offer[] {
   }
 }
 
-/** Bash splits words at = and :, and passes these as separate words. */
+/** Rejoins the words that Bash has split at = and :. Bash passes those characters as separate words. */
 function rejoined(words: readonly string[]): string[] {
   const breaks = (word: string | undefined): boolean => /^[=:]+$/.test(word ?? '')
   const joined: string[] = []
@@ -60,13 +60,13 @@ function rejoined(words: readonly string[]): string[] {
   return joined
 }
 
-/** Bash passes words as typed, with quotes and backslashes. */
+/** Removes quotes and backslashes from a word, because Bash passes words as they were typed. */
 const unquoted = (word: string): string =>
   word.replaceAll(/'([^']*)'?|"((?:[^"\\]|\\.)*)"?|\\(.)/gs, (_, single, double, escaped) =>
     String(single ?? double?.replaceAll(/\\(["\\$`])/g, '$1') ?? escaped),
   )
 
-/** Names from the data folder that flags, environment or defaults select. */
+/** Reads the names for completion from the data folder that the flags, the environment or the defaults select. */
 async function namesFor(words: readonly string[], io: Io): Promise<Names | undefined> {
   const flag = (name: string): Record<string, string> => {
     const at = words.findIndex((word) => word === `--${name}` || word.startsWith(`--${name}=`))

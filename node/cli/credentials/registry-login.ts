@@ -12,7 +12,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readBytes } from '../input/text-input.ts'
 
-/** Far more than any login has. */
+/** The longest accepted text, far more than any real login needs. */
 const TEXT_MAX = 65_536
 const REGISTRIES_MAX = 1_024
 
@@ -27,7 +27,10 @@ const helperAnswer = record({ Username: word, Secret: word })
 
 type Caller = Pick<Session, 'io' | 'note'>
 
-/** @param named The only file to look in. */
+/**
+ * Returns the stored login for the registry of `reference`, if there is one.
+ * @param named The only file to look in.
+ */
 export async function storedLogin(
   caller: Caller,
   reference: Reference,
@@ -55,7 +58,7 @@ export async function storedLogin(
   return undefined
 }
 
-/** In podman's order. */
+/** Returns the standard login files, in the order in which podman searches them. */
 function usualFiles({
   DOCKER_CONFIG,
   HOME = '/',
@@ -73,7 +76,10 @@ function usualFiles({
   ]
 }
 
-/** A key is a host, a host with the start of a name, or a URL, of which only the host counts. */
+/**
+ * Returns the entry with the most specific key that matches the repository. A key is a host, a host with a path prefix,
+ * or a URL, of which only the host counts.
+ */
 function closest<T>(
   entries: Readonly<Record<string, T>>,
   { repository }: Reference,
@@ -87,7 +93,10 @@ function closest<T>(
     .toSorted(([a], [b]) => scopeOf(b).length - scopeOf(a).length)[0]
 }
 
-/** A public image needs no login, so a helper that fails does not end the command. */
+/**
+ * Asks a Docker credential helper for the login. A helper that fails does not end the command, because a public image
+ * needs no login.
+ */
 async function askHelper(caller: Caller, helper: string, server: string): Promise<RegistryLogin | undefined> {
   const program = `docker-credential-${helper}`
   try {
@@ -107,7 +116,10 @@ async function askHelper(caller: Caller, helper: string, server: string): Promis
   }
 }
 
-/** The errors of JSON quote its text, which has passwords. */
+/**
+ * Parses and validates JSON, or returns undefined. The error is dropped, because JSON errors quote the text, which
+ * contains passwords.
+ */
 function parsed<T>(shape: Shape<T>, json: string): T | undefined {
   try {
     return shape(

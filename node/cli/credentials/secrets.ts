@@ -15,27 +15,32 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { DEFAULT_PROJECT } from '../../state/projects.ts'
 
-/** `escrow`: another site, whose hosts can add a spare to the recipients. */
+/**
+ * The site and project for which secrets are sealed. `escrow` is another site, whose hosts can add a spare host to the
+ * recipients.
+ */
 type Recipient = {
   readonly site: string
   readonly project?: string | undefined
   readonly escrow?: string | undefined
 }
 
-/** One of them may be down when the spare starts. */
+/** Two hosts of the escrow site are recipients, because one may be down when the spare host starts. */
 const ESCROW_HOSTS = 2
 
 type Order = Recipient & {
-  /** Only the secrets that it refers to are read; without it, all. */
+  /** If user data is given, only the secrets that it refers to are read. Otherwise all secrets are read. */
   readonly userData?: string
   readonly secrets: SecretSources
-  /** Where paths start, and programs run. */
+  /** The base of relative paths, and the working directory of programs that print a secret. */
   readonly folder: string
 }
 
 /**
- * One for a command: it reads each source once, however many sites need it. The function returns the envelope for `withSealed`, or
- * undefined for user data without references. @throws GodwitError
+ * Creates a function that seals secrets for a site. Create one for each command: it reads each source once, however
+ * many sites need the value. The function returns the envelope for `withSealed`, or undefined if the user data refers
+ * to no secret.
+ * @throws GodwitError
  */
 export function secretSealer(
   session: Pick<Session, 'get' | 'io'>,
@@ -68,7 +73,10 @@ export function secretSealer(
   }
 }
 
-/** @throws GodwitError NOT_FOUND for a site without peers */
+/**
+ * Encrypts `values` for the hosts of a site and for its escrow hosts, and returns the envelope.
+ * @throws GodwitError NOT_FOUND for a site without peers
+ */
 export async function sealFor(
   peers: Answer<'peer.list'>,
   { escrow, project = DEFAULT_PROJECT, site }: Recipient,
@@ -80,7 +88,7 @@ export async function sealFor(
     if (found.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name })
     return found.toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
   }
-  // First, because a host that is added to a full envelope replaces the last.
+  // The escrow hosts come first, because a host that is added to a full envelope replaces the last recipient.
   const escrows = escrow === undefined || escrow === site ? [] : hostsOf(escrow).slice(0, ESCROW_HOSTS)
   const hosts = [...escrows, ...hostsOf(site)]
   const { sealingKeyOf } = await import('../../../protocols/libp2p/sealing-keys.ts')

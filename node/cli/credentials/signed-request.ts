@@ -1,4 +1,7 @@
-/** Signs a request for each host that refuses it for want of a signature, and repeats it (node/api/signers/border.ts). */
+/**
+ * Signs a request for each host that refuses it because a signature is missing, and repeats the request
+ * (node/api/signers/border.ts).
+ */
 import { randomUUID } from 'node:crypto'
 import { failed, type Outcome } from '../../../protocols/outcome.ts'
 import type { Answered, ControlClient } from '../../endpoints/control/client.ts'
@@ -6,10 +9,13 @@ import type { Challenge } from '../../rpc/operations/signers.ts'
 import { signed } from './signing-key.ts'
 import type { Request } from '../older-peer.ts'
 
-/** `peer remove` from another machine meets five. */
+/** The most signature challenges for one request. `peer remove` from another machine gets five. */
 const CHALLENGES_MAX = 8
 
-/** Without a key the answer is `refused`. @throws GodwitError for a key that cannot be used */
+/**
+ * Signs the hosts' challenges and repeats the request. If the command has no signing key, returns the refusal.
+ * @throws GodwitError for a key that cannot be used
+ */
 export async function askSigned(
   command: Parameters<typeof signed>[0],
   client: ControlClient,
@@ -25,7 +31,7 @@ export async function askSigned(
       ({ host, question }) => host === next.host && question === next.question,
     )
     if (isRepeated || challenges.push(next) > CHALLENGES_MAX) return failed({ ...failure, why: 'altered' })
-    // The refused attempt has used up the signatures for the hosts before this one.
+    // All challenges are signed again, because the refused attempt has used up the signatures for the earlier hosts.
     for (const each of challenges) {
       const order = { ...each, method, params: JSON.stringify(params), nonce: randomUUID() }
       const signature = await signed(command, 'request', order)

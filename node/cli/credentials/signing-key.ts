@@ -11,23 +11,26 @@ import { readBytes } from '../input/text-input.ts'
 import { keyFileOf } from './key-file.ts'
 
 type Typed = { readonly io: Pick<Io, 'cwd' | 'env'>; readonly values: Values }
-/** Without `secret`, ssh-agent has to sign. */
+/** A public key with its private key in `secret`. Without `secret`, ssh-agent has to sign. */
 type Key = { readonly key: string; readonly secret?: KeyObject }
 
 const OPENSSH = /-----BEGIN OPENSSH PRIVATE KEY-----([^-]+)-/
 const MAGIC = 'openssh-key-v1\0'
-/** Messages of ssh-agent. */
+/** Message types of the ssh-agent protocol. */
 const SIGN_REQUEST = 13
 const SIGN_RESPONSE = 14
-/** The length and the type of the message, and an Ed25519 signature with its name. */
+/** The size of ssh-agent's response: the message's length and type, and an Ed25519 signature with its algorithm name. */
 const RESPONSE_BYTES = 92
-/** The agent may ask its user first. */
+/** The timeout for ssh-agent, which may first ask its user for confirmation. */
 const AGENT_MS = 60_000
 
-/** The file may be a pipe, which can be read once. */
+/** Caches the key of each command, because the key file may be a pipe, which can be read only once. */
 const keysRead = new WeakMap<Values, Key>()
 
-/** Undefined if the command names no key. @throws GodwitError USAGE or IO */
+/**
+ * Signs `value` with the command's key, or returns undefined if the command names no key.
+ * @throws GodwitError USAGE or IO
+ */
 export async function signed(
   { io, values }: Typed,
   purpose: Purpose,
@@ -35,7 +38,7 @@ export async function signed(
 ): Promise<string | undefined> {
   const file = keyFileOf({ io, values })
   if (file === undefined) return undefined
-  // A message about the file would print it.
+  // A key given in place of a file name is refused here, because an error about the file would print the key.
   if (file.includes('PRIVATE KEY'))
     usage('--sign-with and GODWIT_SIGN_WITH take the name of a file, not the key')
   const found =
@@ -54,7 +57,10 @@ export async function signed(
   return `${key}:${proof.toString('base64')}`
 }
 
-/** Replaces no key. @throws GodwitError USAGE or IO */
+/**
+ * Writes a new Ed25519 key pair to `file` and `file`.pub. It never overwrites a file.
+ * @throws GodwitError USAGE or IO
+ */
 export function createKey({ cwd }: Typed['io'], file: string): { fingerprint: string; key: string } {
   const path = resolve(cwd, file)
   const taken = [path, `${path}.pub`].find(existsSync)
@@ -91,7 +97,10 @@ function keyIn(text: string): Key | undefined {
   }
 }
 
-/** The format is in PROTOCOL.key of OpenSSH. @throws if the bytes end early */
+/**
+ * Parses an OpenSSH private key file, whose format is in PROTOCOL.key of OpenSSH.
+ * @throws if the bytes end early
+ */
 function openSshKey(bytes: Buffer): Key | undefined {
   let at = MAGIC.length
   const next = (skipped = 0): Buffer => {
@@ -99,12 +108,12 @@ function openSshKey(bytes: Buffer): Key | undefined {
     at = start + bytes.readUInt32BE(start - 4)
     return bytes.subarray(start, at)
   }
-  // The cipher, its KDF with options, and after the count of keys the first public one.
+  // The file begins with the cipher, the KDF, the KDF's options, the number of keys (skipped) and the first public key.
   const [cipher, , , blob] = [next(), next(), next(), next(4)]
   const key = keyInLine(`ssh-ed25519 ${blob.toString('base64')}`)
   if (key === undefined) return undefined
   if (cipher.toString() !== 'none') return { key }
-  // After a length and two check numbers: the algorithm, the public key, and the seed.
+  // The private section has a length and two check numbers (skipped), then the algorithm, the public key and the seed.
   const [, x, d] = [next(12), next().toString('base64url'), next().toString('base64url', 0, 32)]
   return { key, secret: createPrivateKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x, d } }) }
 }
@@ -126,6 +135,6 @@ async function askAgent(path: string | undefined, key: string, bytes: Buffer): P
   return answer.length === RESPONSE_BYTES ? answer.subarray(-64) : undefined
 }
 
-/** Each with its length before it. */
+/** Encodes the parts as SSH strings, each prefixed with its 32-bit length. */
 const sshStrings = (...parts: Buffer[]): Buffer =>
   Buffer.concat(parts.flatMap((part) => [Buffer.of(0, 0, part.length >> 8, part.length & 255), part]))

@@ -1,4 +1,7 @@
-/** `doctor --bundle`: writes what a bug report needs of a host into one archive. It also works while the peer is down. */
+/**
+ * `doctor --bundle`: writes a host's diagnostics for a bug report into one archive. It also works while the peer is
+ * down.
+ */
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -14,7 +17,7 @@ import { factsOf } from './facts.ts'
 
 type Bundle = { files: Record<string, Buffer | string>; missing: Record<string, string> }
 
-/** The profile, the answers of a slow peer, and a slow link. */
+/** The timeout for a bundle. It allows for profiling, a slow peer and a slow link. */
 const BUNDLE_MS = 90_000
 const FILE_BYTES_MAX = 64 * 1024 ** 2
 const FOLDER = 'godwit-bundle'
@@ -31,7 +34,7 @@ export async function writeBundle(session: Session, file: string, host: string |
 
 async function ofPeer(session: Session, name: string | undefined): Promise<Bundle> {
   const { files, missing } = await session.get('peer.bundle', { name }, session.timeoutOr(BUNDLE_MS))
-  // Another peer has chosen the names and sizes.
+  // File names and sizes are checked, because another peer has chosen them.
   const unpacked = Object.entries(files)
     .filter(([each]) => /^\w[\w.-]*$/.test(each))
     .map(([each, text]) => [
@@ -59,7 +62,7 @@ async function ofThisHost(session: Session): Promise<Bundle> {
   }
 }
 
-/** The fault itself is left out, because it may quote a secret. */
+/** Collects a bundle when the configuration cannot be read. The error itself is left out, because it may quote a secret. */
 async function withoutConfig(session: Session): Promise<Bundle> {
   const { config } = await session.readConfig({ ...session.flags, config: '/dev/null' })
   const { 'config.json': _, ...files } = await diagnose(config, 0)

@@ -1,6 +1,6 @@
 /**
- * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and says for
- * each finding what to do. The table in docs/reference/doctor.md is printed from this one.
+ * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and
+ * says for each finding what to do. The table in docs/reference/doctor.md is generated from `CHECKS`.
  */
 import { describeClock } from '../../base/clock-difference.ts'
 import { listed } from '../../base/text.ts'
@@ -9,19 +9,22 @@ import type { RouterFault } from '../../drivers/network/router.ts'
 import type { Firewall } from '../../drivers/network/firewalls.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 
-/** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
+/**
+ * The result of a check. Only a `problem` makes the command fail. A check is `skipped` if it needs a running peer, or
+ * something that this host does not have.
+ */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'
 export type Finding = {
   readonly check: string
   readonly state: State
   readonly found: string
-  /** What to do or type; empty when nothing is to do. */
+  /** The operator's next step, or empty if none is needed. */
   readonly next: string
 }
 
 export type Facts = {
   readonly dataDir: string
-  /** `new`: it belongs to no mesh yet. */
+  /** The state of this host's peer, with its answers if it runs. `new` means that the host belongs to no mesh yet. */
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
   /** This host may have a join token. Until it is admitted, its peer opens no control socket, so it looks stopped. */
   readonly mayBeJoining?: boolean
@@ -30,21 +33,27 @@ export type Facts = {
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
   readonly missingForCopies: Facts['missingTools']
   readonly qemu: string
-  /** Why that QEMU is too old. */
+  /** Why the installed QEMU is too old, if it is. */
   readonly tooOld?: string | undefined
   readonly uefi: boolean
   readonly isArm64?: boolean
   readonly lacksTpm?: boolean
-  /** Whether its firmware has only Microsoft's older certificates. */
+  /** Whether the UEFI firmware has only Microsoft's older Secure Boot certificates. */
   readonly hasOldKeys?: boolean
-  /** With the remedy. */
+  /** Why this host cannot run containers, and how to fix that. */
   readonly whyNoContainers?: string | undefined
-  /** Packages. */
+  /** The missing packages that importing container images needs. */
   readonly missingConverters?: readonly string[]
   readonly hasGuestfish: boolean
-  /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
+  /**
+   * The accelerator that VMs use. `why` says why KVM is not used. It is empty with KVM, and if the configuration
+   * chooses `none`.
+   */
   readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
-  /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
+  /**
+   * The reasons why a newly started QEMU would keep running as root. Undefined if this was not tested, because the test
+   * needs root and QEMU.
+   */
   readonly whyRoot: readonly string[] | undefined
   readonly folders?: readonly {
     readonly name: string
@@ -52,27 +61,30 @@ export type Facts = {
     readonly isMissing: boolean
     readonly allowsSetuid: boolean
   }[]
-  /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
+  /**
+   * The host's bridges. `wanted` are those in the configuration. `denied` are those that exist but that guests may not
+   * join.
+   */
   readonly bridges: {
     readonly stranded?: readonly (readonly [bridge: string, vlan: number])[]
     readonly wanted: readonly string[]
     readonly found: readonly string[]
     readonly denied: readonly string[]
   }
-  /** Those that the configuration names. `why`: no guest can have it. */
+  /** The USB and PCI devices that the configuration names. `why` says why no guest can use a device, or is empty. */
   readonly devices?: readonly Readonly<
     Record<'name' | 'address' | 'why' | 'next', string> & { isUnplugged: boolean }
   >[]
-  /** Ports that the peer wants, with the key that names each. */
+  /** The ports that the peer needs, each with the configuration key that sets it. */
   readonly ports: readonly { readonly port: number; readonly key: string; readonly isTaken: boolean }[]
-  /** Undefined when the host cannot tell. */
+  /** Whether the clock is synchronised, or undefined if the host cannot tell. */
   readonly isClockSynchronised: boolean | undefined
   readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
   /** Names that this host has to resolve. */
   readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
-  /** Of the configuration. */
+  /** The driver programs that the configuration names. */
   readonly programs?: readonly { readonly runtime: string; readonly lacks: string | null | undefined }[]
-  /** Undefined where networks do not matter. */
+  /** The facts about networks, or undefined if networks do not concern this host. */
   readonly networks?: NetworkFacts | undefined
 }
 
@@ -80,19 +92,22 @@ type NetworkFacts = {
   /** This host has a router, or should have one. */
   readonly isUsed: boolean
   readonly fault?: RouterFault | undefined
-  /** `root`, or packages. */
+  /** The missing requirements of networks: `root` for root privileges, or names of packages. */
   readonly lacks: readonly string[]
   readonly overlaps: readonly string[]
-  /** Undefined if the rules cannot be read. */
+  /** The firewalls that drop packets of networks, or undefined if the rules cannot be read. */
   readonly firewalls: readonly Firewall[] | undefined
-  /** Packets between devices that did not forward before the networks came. */
+  /**
+   * The number of packets dropped between host interfaces that did not forward before Godwit enabled forwarding for
+   * networks.
+   */
   readonly dropped?: number
 }
 
 export type Found = Omit<Finding, 'check'>
 type Check = {
   readonly name: string
-  /** As a phrase, for the manual. */
+  /** A phrase for the manual that says what the check examines. */
   readonly looksAt: string
   readonly judge: (facts: Facts) => readonly Found[]
 }
@@ -102,16 +117,16 @@ export const skipped = (found: string): Found => ({ state: 'skipped', found, nex
 export const warning = (found: string, next: string): Found => ({ state: 'warning', found, next })
 export const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
 
-/** Fewer are usually one person's own places. */
+/** The number of trusted sites from which the check warns. Fewer sites usually all belong to one person. */
 const MANY_SITES = 5
 const GIB = 1024 ** 3
 const size = (bytes: number): string =>
   bytes < GIB ? `${Math.floor(bytes / 1024 ** 2)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`
-/** Images stop at 2 %, and running VMs go on writing. */
+/** Less free disk space than this is a problem. Images are refused at 2 %, but running VMs keep writing. */
 const FREE_SHARE_MIN = 0.05
 const FREE_SHARE_LOW = 0.15
 
-/** By the reason that the probe gives (node/drivers/qemu/probe.ts). */
+/** The advice for each reason that the probe gives for not using KVM (node/drivers/qemu/probe.ts). */
 const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   [/configuration/, 'driver: auto in the configuration'],
   [/does not run/, 'if this host is a VM itself: correct nested virtualisation on its own host'],
@@ -122,7 +137,7 @@ const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   ],
 ]
 
-/** By the reason that a start gives (node/drivers/qemu/launch.ts, confinement.ts); the first that fits. */
+/** The advice for each reason why QEMU runs as root (node/drivers/qemu/launch.ts, confinement.ts). The first match wins. */
 const ROOT_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   [/earlier version/, ''],
   [/needs Perl/, 'apt-get install perl-base'],
@@ -207,7 +222,7 @@ export const CHECKS: readonly Check[] = [
       }
       if (tooOld !== undefined)
         return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
-      // No warning: most hosts never need them.
+      // These optional programs cause no warning when missing, because most hosts never need them.
       const tpm = lacksTpm === true ? '; VMs with a TPM need the package swtpm' : ''
       const images =
         missingConverters.length > 0 ? `; importing containers needs ${listed(missingConverters)}` : ''
@@ -238,7 +253,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'containers',
     looksAt: 'whether this host has the programs, devices and control groups that containers need',
-    // No warning: many hosts run only VMs.
+    // Missing support for containers is no warning, because many hosts run only VMs.
     judge: ({ whyNoContainers: why }) => [why === undefined ? ok('runc can run containers') : skipped(why)],
   },
   {
@@ -323,7 +338,8 @@ export const CHECKS: readonly Check[] = [
           ),
         ),
         ...denied
-          // A peer of root allows those of its configuration when it starts.
+          // This is a problem only once the peer runs, because a peer that runs as root allows its configured bridges
+          // at startup.
           .filter((bridge) => typeof peer === 'object' && wanted.includes(bridge))
           .map((bridge) =>
             problem(

@@ -1,4 +1,7 @@
-/** Looks at this host for the checks of `godwit doctor` (node/cli/doctor/checks.ts). Nothing is left changed, and no network is used but name servers. */
+/**
+ * Collects facts about this host for the checks of `godwit doctor` (node/cli/doctor/checks.ts). It leaves nothing
+ * changed, and uses the network only for DNS.
+ */
 import { lookup } from 'node:dns/promises'
 import { existsSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -32,11 +35,11 @@ import { readHostFolder } from '../../vm/container-folders.ts'
 import { mayHaveJoinFiles } from '../boxes/join-files.ts'
 
 const TOOL_MS = 5_000
-/** Name servers that do not answer are asked several times by the system. */
+/** The timeout of a DNS lookup. The system's resolver would retry an unresponsive name server several times. */
 const LOOKUP_MS = 4_000
-/** Distinct names in addresses of peers; a large mesh has many. */
+/** The most host names from peers' addresses that are resolved, because a large mesh has many. */
 const NAMES_MAX = 16
-/** Of statfs: tmpfs and ramfs. */
+/** The file system types that statfs reports for tmpfs and ramfs. */
 const MEMORY_TYPES = new Set([0x01021994, 0x858458f6])
 
 export async function factsOf(session: Session, config: Config): Promise<Facts> {
@@ -116,14 +119,14 @@ async function askPeer(session: Session): Promise<Known> {
   const status = await session.get('status')
   const peers = await session.get('peer.list')
   const sites = await session.get('site.list')
-  // A peer that was not restarted after an upgrade does not know the question.
+  // A peer that was not restarted after an upgrade may not know `peer.dial-backs`.
   return { status, peers, sites, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
 }
 
 async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {
   if (config.driver === 'none') return { name: 'none', why: '', isWitness: config.witness }
   if (config.driver === 'tcg') return { name: 'tcg', why: 'the configuration says driver: tcg' }
-  // The peer keeps the result of its own test there.
+  // The peer caches the result of its own KVM probe in this file.
   const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))
   return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.accelerator, why: probed.why }
 }
@@ -133,7 +136,7 @@ async function folderFacts([name, written]: [string, string]): Promise<
 > {
   const { isReadOnly, path } = readHostFolder(written)
   const options = await outputOf(['findmnt', '--noheadings', '--output=OPTIONS', '--target', path], TOOL_MS)
-  // Of mounts on top of each other the last one counts.
+  // If several mounts are stacked on the path, the last mount applies.
   const isSafe = isReadOnly || /\b(nosuid|noexec)\b/.test(lastLine(options))
   return { name, path, isMissing: !existsSync(path), allowsSetuid: !isSafe }
 }
@@ -155,7 +158,7 @@ function portsOf({ bulkListen, http, joinListen, listen }: Config): Port[] {
   })
   const [, address = '', port = ''] = /^(.*):(\d+)$/.exec(http.listen) ?? []
   const all = [...ports, { key: 'http.listen', address, port: Number(port) }].filter((each) => each.port > 0)
-  // IPv4 and IPv6 share a port.
+  // Duplicates are removed, because the IPv4 and IPv6 addresses share a port.
   return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()]
 }
 
@@ -175,7 +178,7 @@ function resolves(name: string): Promise<boolean> {
   return within(LOOKUP_MS, found, () => false)
 }
 
-/** The nearest folder that exists. */
+/** Returns `folder` if it exists, or else its nearest existing ancestor. */
 const existing = (folder: string): string =>
   existsSync(folder) || folder === dirname(folder) ? folder : existing(dirname(folder))
 

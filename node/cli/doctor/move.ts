@@ -21,19 +21,25 @@ import { fullName } from '../columns/column.ts'
 import type { Nic } from '../commands/nic-flag.ts'
 import { nicsOf } from '../commands/vm-flags.ts'
 
-/** One answer over a slow link, or a proposal that waits for an election. */
+/** The timeout of a request. It allows for a slow link, or for a proposal that waits for an election. */
 const ANSWER_MS = 20_000
-/** Of each step, unless --timeout says otherwise. A move takes some seconds, and half a minute over a slow link. */
+/**
+ * The timeout of each step, unless --timeout says otherwise. A move takes some seconds, and half a minute over a slow
+ * link.
+ */
 const STEP_MS = 120_000
-/** A guest that runs prints nine lines a second. */
+/** How long to wait for a new line from the guest. A running guest prints nine lines a second. */
 const BEAT_MS = 30_000
-/** Of each step of the removal. A move that is cancelled waits up to 10 s for its destination. */
+/** The timeout of each cleanup step. A move that is cancelled waits up to 10 s for its destination. */
 const REMOVAL_MS = 30_000
-/** Of one host, which the VM leaves twice at most. */
+/** The most kept copies on one host, because the VM leaves a host at most twice. */
 const COPIES_MAX = 2
 const MEMORY = '32MiB'
 
-/** @throws GodwitError when `typed` names no other peer. Nothing was made then. */
+/**
+ * Moves a test VM to the peer `typed` and back, removes it, and returns the findings.
+ * @throws GodwitError if `typed` names no other peer. Nothing has been created in that case.
+ */
 export async function tryMove(
   session: Session,
   typed: string,
@@ -44,7 +50,7 @@ export async function tryMove(
   const here = await session.get('peer.show', { name: peerId })
   const trial = new Trial(session, here, there)
   const ignore = session.io.onInterrupt(() => trial.interrupt())
-  // Ctrl-C arrives here as well.
+  // `stopped` also reports Ctrl-C, which `onInterrupt` has already counted.
   void session.io.stopped().then((signal) => signal !== 'SIGINT' && trial.interrupt())
   try {
     await trial.run()
@@ -62,9 +68,9 @@ class Trial {
   readonly #session: Session
   readonly #here: PeerView
   readonly #there: PeerView
-  /** Of the VM and of its image. */
+  /** The name of the test VM and of its image. */
   readonly #name = `doctor-${randomBytes(3).toString('hex')}`
-  /** Its id, once that is known. */
+  /** The test VM's id, or its name until the id is known. */
   #vm = this.#name
   #job: string | undefined
   /** Names of the hosts that the VM has left, by their ids. */
@@ -106,7 +112,7 @@ class Trial {
     } catch (error) {
       if (this.interrupts > 0) return void this.found.push(skipped('it was interrupted'))
       const { message, next } = envelopeOf(error, here.name)
-      // The VM is gone before anybody can type a command for it.
+      // Advice that names the test VM is dropped, because the VM is deleted before the operator could follow it.
       const advice = next.includes(this.#name) || next.includes(this.#vm) ? '' : next
       const found = `could not ${step}: ${message}`
       this.found.push(problem(found, advice || `godwit doctor on ${fullName(there)}; godwit events`))
@@ -125,7 +131,10 @@ class Trial {
     })
   }
 
-  /** The site chooses the host, so the VM may have to be fetched before it starts. */
+  /**
+   * Creates the test VM and starts it on this host. The site chooses the first host, so the VM may have to be moved
+   * here first.
+   */
   async #create(): Promise<void> {
     const disks = [{ image: this.#name }]
     const spec = { name: this.#name, memory: MEMORY, disks, nics: this.#nics, autostart: false }
@@ -141,7 +150,10 @@ class Trial {
     return this.#perform('vm.move', { name: this.#vm, to: to.id, mode })
   }
 
-  /** Waits until the guest counts on that host. @param before What it printed before its move. */
+  /**
+   * Waits until the guest's counter rises on `host`.
+   * @param before The line that the guest printed before its move.
+   */
   async #counts(host: PeerView, before?: Beat): Promise<Beat> {
     const beatAfter = (earlier: Beat | undefined): Promise<Beat> =>
       this.#until(`a line of the guest on ${fullName(host)}`, BEAT_MS, async () => {
@@ -155,11 +167,14 @@ class Trial {
           })
         return beat !== undefined && beat.count > (earlier?.count ?? 0) ? beat : undefined
       })
-    // The first may be from the log that came with it.
+    // Two new lines are awaited, because the first may be from the log that moved with the VM.
     return beatAfter(await beatAfter(before))
   }
 
-  /** A running guest moves only between hosts with the same accelerator. */
+  /**
+   * Reports whether the test ran with KVM. Asking this host is enough, because a live move needs the same accelerator
+   * on both hosts.
+   */
   async #accelerator(): Promise<Found> {
     const { driver } = await this.#ask('peer.show', { name: this.#here.id })
     if (driver === 'kvm') return ok('it ran with KVM on both hosts')
@@ -167,7 +182,7 @@ class Trial {
     return warning(found, 'get KVM to work on both hosts, then check again')
   }
 
-  /** Each step is tried, whatever has become of the others. */
+  /** Removes everything that the test created. Each step is tried, even if earlier steps have failed. */
   async remove(): Promise<void> {
     this.#isRemoving = true
     const [job, name] = [this.#job, this.#name]
@@ -200,7 +215,10 @@ class Trial {
     await this.#ended(name, REMOVAL_MS)
   }
 
-  /** @throws GodwitError NOT_FOUND once there is none. */
+  /**
+   * Deletes the kept copies of the test VM on `peer`.
+   * @throws GodwitError NOT_FOUND once no copy is left.
+   */
   async #deleteCopies(peer: string): Promise<void> {
     if (!this.#left.has(peer)) return
     const params = { name: this.#vm, peer, force: true }
@@ -212,9 +230,9 @@ class Trial {
 
   async #deleteVm(): Promise<void> {
     const name = this.#vm
-    // A VM that is still at another site has never left its host there.
+    // A VM that is still at another site has never left its host there, so that host has no kept copy to delete.
     if ((await this.#show())?.site !== this.#here.site) this.#left.delete(this.#there.id)
-    // The guest does not know its power button.
+    // The VM is killed, because the tiny guest ignores the ACPI power button.
     await this.#ask('vm.stop', { name, kill: true }).catch(() => {})
     await this.#until('its deletion', REMOVAL_MS, () => this.#askWhenFree('vm.delete', { name }))
     await this.#until('its deletion', REMOVAL_MS, async () =>
@@ -234,7 +252,7 @@ class Trial {
 
   #ended(id: string, limitMs: number): Promise<JobView> {
     return this.#until(`job ${id}`, limitMs, async () => {
-      // Another site reports a new job a moment later.
+      // NOT_FOUND is retried, because another site reports a new job only after a moment.
       const job = await unless(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], this.#ask('job.show', { name: id }))
       return job?.state === 'running' ? undefined : job
     })
@@ -244,7 +262,10 @@ class Trial {
     return (await unless(['NOT_FOUND'], this.#ask('vm.show', { name: this.#vm })))?.vm
   }
 
-  /** The move before may still be ending at its source. */
+  /**
+   * Sends a request, and returns undefined on BUSY so that the caller retries. The previous move may still be finishing
+   * at its source.
+   */
   #askWhenFree<M extends Method>(method: M, params: object): Promise<Answer<M> | undefined> {
     return unless(['BUSY'], this.#ask(method, params))
   }

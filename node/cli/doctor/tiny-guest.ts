@@ -36,7 +36,7 @@ const LINE_END = [
 ]
 const [LOOP, JUMP] = [0xe2, 0xeb]
 
-/** The code, and a jump back to its beginning. */
+/** Returns `code` followed by a jump back to its beginning. */
 const repeated = (code: readonly number[], jump: number): number[] => [...code, jump, 0x100 - code.length - 2]
 
 export function tinyGuestDisk(): Buffer {
@@ -46,10 +46,10 @@ export function tinyGuestDisk(): Buffer {
   return disk
 }
 
-/** `boot` tells one boot of the guest from another. */
+/** One line that the guest has printed. `boot` distinguishes one boot of the guest from another. */
 export type Beat = { readonly boot: string; readonly count: number }
 
-/** The newest whole line of the guest among those of its serial log. */
+/** Parses the guest's newest complete line in its serial log. */
 export function lastBeat(lines: readonly string[]): Beat | undefined {
   const line = lines.findLast((each) => /^[\dA-F]{8}$/.test(each))
   return line === undefined

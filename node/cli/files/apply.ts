@@ -45,7 +45,8 @@ export async function apply(session: Session): Promise<number> {
       })
   }
   await perform('apply')
-  // People see what was done before a wait that may take hours. Programs get one answer, with its outcome.
+  // Text output is printed before the wait, which may take hours. Structured output is printed once, after the wait,
+  // with the outcome.
   if (session.isText) await printEntries(session, entries, !isDry)
   if (!session.has('detach')) await perform('settle')
   if (!session.isText) await printEntries(session, entries, !isDry)
@@ -56,7 +57,10 @@ export async function apply(session: Session): Promise<number> {
   return entries.some(isLeftUndone) ? PARTIAL : 0
 }
 
-/** A fleet's revision is published whatever its sites have changed. */
+/**
+ * Returns whether a part of the document was not applied. A conflict at a fleet's sites does not count, because the
+ * revision is published regardless.
+ */
 const isLeftUndone = ({ action, differences }: Entry): boolean =>
   action === 'unreachable' ||
   differences.some(({ kind, sites }) => kind === 'skipped' || (kind === 'conflict' && sites === undefined))
@@ -67,7 +71,7 @@ async function planAll(session: Session, isApply: boolean): Promise<Planned[]> {
   const planned: Planned[] = []
   for (const kind of KIND_NAMES) {
     const own = inOrder(described.filter((each) => each.kind === kind))
-    // A fleet asks many sites at once by itself.
+    // Fleets are planned one at a time, because planning a single fleet already queries many sites concurrently.
     for (const batch of kind === 'fleet' ? own.map((each) => [each]) : [own])
       planned.push(...(await mapAtOnce(batch, (each) => planOne(world, each))))
   }
@@ -126,7 +130,7 @@ async function worldOf(session: Session, described: readonly Described[], isAppl
   }
 }
 
-/** Each after those that it depends on. */
+/** Sorts documents so that each comes after its dependencies. A cycle is an error. */
 function inOrder(described: readonly Described[]): Described[] {
   const byName = new Map(described.map((each) => [each.name, each]))
   const ordered = new Set<Described>()

@@ -10,10 +10,10 @@ import { usage } from '../failures.ts'
 import type { Io } from '../invocation.ts'
 import { BYTES_MAX, readFileOrStdin } from '../input/text-input.ts'
 
-/** `folder`: where its paths start, as the operator would type it. */
+/** A YAML document. `folder` is the base of its relative paths, as the operator would type it. */
 export type Source = YamlDocument & { readonly folder: string }
 
-/** Of one file. Each costs a few requests. */
+/** The most documents in one file. Each document costs a few requests. */
 const DOCUMENTS_MAX = 4_096
 const SYNONYMS = {
   cpu: ['cpus'],
@@ -39,7 +39,10 @@ export async function readDocuments(io: Io, paths: readonly string[]): Promise<S
     : usage(`${paths.join(', ')}: no document in YAML or JSON; folders within a folder are not read`)
 }
 
-/** Folders within it hold what documents refer to, such as secrets. */
+/**
+ * Returns the YAML and JSON files in a folder, or `path` itself if it is no folder. Subfolders are skipped, because
+ * they hold files that documents refer to, such as secrets.
+ */
 function filesIn({ cwd }: Io, path: string): string[] {
   if (path === '-' || statSync(resolve(cwd, path), { throwIfNoEntry: false })?.isDirectory() !== true)
     return [path]
@@ -49,7 +52,10 @@ function filesIn({ cwd }: Io, path: string): string[] {
     .map((name) => join(path, name))
 }
 
-/** @throws GodwitError SPEC_INVALID, with file, line and key */
+/**
+ * Reports a mistake at `path` in a document.
+ * @throws GodwitError SPEC_INVALID, with file, line and key
+ */
 export function mistake(source: Source, path: Path, why: string): never {
   throw new GodwitError(source.failure({ path, why }))
 }

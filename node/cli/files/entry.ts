@@ -1,31 +1,34 @@
 /** The items of `diff -o json` and `apply -o json`. */
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'
 
-/** Of one document. */
+/** The result of planning or applying one document. */
 export type Entry = {
   readonly kind: string
   readonly name: string
-  /** File and line. */
+  /** The file and line of the document. */
   readonly source: string
   action: 'create' | 'update' | 'none' | 'unreachable' | 'failed'
   readonly differences: readonly Difference[]
   readonly notes: readonly string[]
   error: ErrorEnvelope | null
-  /** Of all documents together. */
+  /** A digest of the live state of all documents together, for --check-index. */
   readonly checkIndex: number
 }
 
 export type Difference = {
-  /** `drift`: changed in the mesh alone. `conflict`: on both sides. `skipped`: not possible yet. Only a `change` is applied. */
+  /**
+   * Only a `change` is applied. `drift` was changed only in the mesh, a `conflict` was changed in both the mesh and the
+   * file, and `skipped` cannot be applied yet.
+   */
   readonly kind: 'change' | 'drift' | 'conflict' | 'skipped'
   readonly key: string
-  /** Null: absent. */
+  /** The value in the mesh, or null if the key is absent. */
   readonly live: unknown
   readonly file: unknown
-  /** Of a fleet. */
+  /** The sites of a fleet at which this difference exists. */
   readonly sites?: readonly string[]
-  /** Of a fleet whose files have changed: `file` is the value of the revision that the site has. */
+  /** Whether `file` is the value of the revision that the site has, because the fleet's files have changed since. */
   readonly isOfRevision?: boolean
-  /** Of a fleet: the value of the site ends with its next update. */
+  /** Whether the fleet's next update of the site replaces the site's own value. */
   readonly isReplaced?: boolean
 }

@@ -1,4 +1,4 @@
-/** How a fleet's files differ from a revision, and from what its sites have. */
+/** Compares a fleet's files with a published revision, and with the state of the fleet's sites. */
 import { listed } from '../../base/text.ts'
 import type { Draft } from '../../features/fleets/rules/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
@@ -9,7 +9,10 @@ import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
 
-/** Envelopes and waves do not count: they differ each time. */
+/**
+ * Returns the differences between two drafts. Sealed secrets and waves are ignored, because they differ in every
+ * revision.
+ */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
   const ids = (draft?: Draft): object =>
     Object.fromEntries(
@@ -30,7 +33,7 @@ export function changesSince(before: Draft | undefined, after: Draft): Differenc
   ]
 }
 
-/** Of a text of several lines, only from the first line that differs to the last. */
+/** Trims a difference between multi-line texts to the range from the first differing line to the last. */
 function byLines(difference: Difference): Difference {
   const { file, live } = difference
   if (typeof live !== 'string' || typeof file !== 'string' || !file.includes('\n')) return difference
@@ -40,10 +43,13 @@ function byLines(difference: Difference): Difference {
   return { ...difference, live: before.join('\n') || null, file: after.join('\n') || null }
 }
 
-/** States in which a site's staff have put it. */
+/** The states into which a site's local staff can put the fleet. They are reported as drift. */
 const BY_STAFF: readonly string[] = ['held', 'stopped', 'left']
 
-/** A report may be some seconds behind its site. Of a larger fleet, only the sites that report changes are asked. */
+/**
+ * Up to this many sites, every site is asked for its drift, because its report may be some seconds old. In a larger
+ * fleet, only the sites that report changes are asked.
+ */
 const ALL_ASKED_MAX = 64
 
 export async function driftOf(
@@ -92,14 +98,14 @@ export async function driftOf(
   }
 }
 
-/** Undefined if the site does not have the fleet. */
+/** Fetches the state of a fleet at one site, or undefined if the site does not have the fleet. */
 export const fleetAt = (session: Session, name: string, site: string): Promise<FleetSite | undefined> =>
   unless(['NOT_FOUND', 'UNSUPPORTED'], session.get('fleet.site', { name, site }, ANSWER_MS))
 
 const at = (site: string, found: readonly Difference[]): Difference[] =>
   found.map((each) => ({ ...each, sites: [site] }))
 
-/** One line for all sites with the same difference. */
+/** Merges equal differences of several sites, so that they are printed as one line. */
 const grouped = (all: readonly Difference[]): Difference[] =>
   [...Map.groupBy(all, ({ sites: _sites, ...rest }) => JSON.stringify(rest)).values()].map((same) => ({
     ...(same[0] as Difference),

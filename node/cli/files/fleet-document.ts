@@ -33,13 +33,13 @@ export const fleetDocument = z.strictObject({
 })
 
 export type Row = {
-  /** By `columnKey`, with `name`. */
+  /** The row's values by `columnKey`, including the column `name`. */
   readonly cells: Readonly<Record<string, string>>
-  /** Throws with the place of that cell. */
+  /** Throws an error with the file position of this row's cell in `column`. */
   readonly refuse: (column: string, why: string) => never
 }
 
-/** Checks what does not depend on a row. */
+/** Validates and returns the keys of a fleet's document that do not depend on a row. */
 export function headOf(source: Source): { fleet: string; project: string; defaults: Record<string, string> } {
   const { defaults, fleet, project } = fleetKeys.shape
   const others = Object.fromEntries(
@@ -48,7 +48,10 @@ export function headOf(source: Source): { fleet: string; project: string; defaul
   return checked(source, z.strictObject({ ...others, defaults, fleet, project }))
 }
 
-/** Only they go into a revision: a table may also have the phone numbers of the staff. */
+/**
+ * Returns the table columns that the document uses. Only these go into a revision, because a table may also hold
+ * private data such as the staff's phone numbers.
+ */
 export function columnsOf({ value }: Source): Set<string> {
   const selectors = [valueAt(value, ['update', 'waves'])]
     .flat()
@@ -67,7 +70,7 @@ export function rowsOf(source: Source, io: Io): Row[] {
     : tableOf(source, io)
   const seen = new Set<string>()
   return rows.map(({ cells, refuse }) => {
-    // A spreadsheet capitalises the first letter by itself.
+    // The name is lowercased, because spreadsheets capitalise the first letter automatically.
     const name = cells['name']?.toLowerCase() ?? ''
     if (name === '') refuse('name', 'is empty')
     if (seen.has(name)) refuse('name', `${name} is listed twice`)
@@ -86,7 +89,7 @@ function tableOf(source: Source, io: Io): Row[] {
     return mistake(source, ['sites'], withoutSystemCall((error as Error).message))
   }
   const rows = must(readSiteTable(bytes, file, columnsOf(source)))
-  // An export that has failed must not prune every site.
+  // An empty table is refused, so that a failed spreadsheet export cannot prune every site.
   if (rows.length === 0) mistake(source, ['sites'], `${file} has no row; a fleet without sites has sites: []`)
   return rows.map((row) => ({
     cells: Object.fromEntries([...row].map(([key, { text }]) => [key, text])),
@@ -107,7 +110,8 @@ function renderWith<T extends Partial<Pick<Rendered, 'spec' | 'timeZone'>>>(
   row: Row,
   schema: z.ZodType<T>,
 ): T {
-  // Not in the renderer, with which sites also read revisions that are published already.
+  // These checks are not in the renderer, because sites also use the renderer to read revisions that are already
+  // published.
   const read = source.check(
     schema.superRefine(({ spec, timeZone = '' }, context) => {
       const whyZone = whyMisreadZone(timeZone)
@@ -120,7 +124,7 @@ function renderWith<T extends Partial<Pick<Rendered, 'spec' | 'timeZone'>>>(
   return 'why' in read ? blame(source, row, read) : read.value
 }
 
-/** Throws for the cell whose value stands at that path, or else for the template. */
+/** Throws a mistake at the table cell that supplied the wrong value, or at the template if no cell did. */
 export function blame(source: Source, { cells, refuse }: Row, { path, why }: Mistake): never {
   const { file, key, line } = source.failure({ path, why })
   const alias = Object.entries(SPEC_ALIASES).find(([, stored]) => stored === path.at(-1))?.[0] ?? ''

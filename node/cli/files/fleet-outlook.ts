@@ -1,4 +1,7 @@
-/** What the sites of a fleet could not give its VMs. Each rehearses the creation of a stand-in that asks for the same of its hosts. */
+/**
+ * Predicts which sites of a fleet could not host its VMs. Each site does a dry run of creating a stand-in VM with the
+ * same requirements.
+ */
 import { listed } from '../../base/text.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { envelopeOf } from '../failures.ts'
@@ -6,16 +9,19 @@ import type { Session } from '../session.ts'
 import { ANSWER_MS, isAway, mapAtOnce } from './kind.ts'
 import { foldersOf } from '../../vm/container-folders.ts'
 
-/** `hasVms`: its present VMs take the memory and the devices that the next ones get. */
+/**
+ * A site and the spec to try there. `hasVms` means that the site already has the fleet's VMs, whose memory and devices
+ * the updated VMs will reuse.
+ */
 export type Prospect = { readonly site: string; readonly spec: NewSpec; readonly hasVms: boolean }
 
-/** Of the disk for what a container writes. */
+/** The minimum size of the disk that holds a container's writes. */
 const CHANGES_MIB_MIN = 16
 
 /** Refusals that say nothing about the spec. */
 const OTHER_CAUSES = new Set(['NAME_TAKEN', 'NOT_ALLOWED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
-/** One line for all sites with the same reason. */
+/** Returns the warnings and refusals of the dry runs, with one line for all sites that give the same reason. */
 export async function outlookOf(
   session: Session,
   fleet: string,
@@ -53,7 +59,10 @@ export async function outlookOf(
   )
 }
 
-/** Blank disks of the same size. Only a container mounts a folder of its host, and that needs its image. */
+/**
+ * Returns the stand-in's storage: a blank disk of the same total size. To test host folders the stand-in must be a
+ * container, so it then also needs the image.
+ */
 function storageOf(spec: NewSpec, hasVms: boolean): object {
   const sizeMiB = spec.disks.reduce((sum, disk) => sum + (hasVms ? 0 : (disk.sizeMiB ?? 0)), 1)
   const mounts = foldersOf(spec).map((folder) => ({ path: `/${folder}`, folder }))

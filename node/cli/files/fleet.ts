@@ -51,7 +51,7 @@ import { forFleet, parseConfig } from '../../base/config/config.ts'
 import { isOfHosts, type RenderedHost, UNSIGNED } from '../../features/fleets/rules/host-terms.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 
-/** It has `rendered` in a fleet of VMs, and `host` in the fleet of hosts. */
+/** One site of the fleet with its rendered template: `rendered` in a fleet of VMs, or `host` in the fleet of hosts. */
 type Site = Row &
   Pick<SiteRow, 'values'> & {
     readonly name: string
@@ -104,7 +104,8 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const rows = new Set(all.sites.map((site) => site.name))
   const newest = published.files.at(-1)
   const isForeign = newest !== undefined && (await isUnvouched(session, newest))
-  // A signature does not repeat the pruning of another, unless --prune asks for it again.
+  // A revision that this operator signs does not inherit the pruned sites of a revision that the operator has not
+  // vouched for. --prune must ask for them again.
   const pruned = isForeign ? {} : (current?.pruned ?? {})
   const leaving = [
     ...new Set([
@@ -162,14 +163,14 @@ async function plan(world: World, all: Written): Promise<Plan> {
       }
     }
   }
-  // A misspelt header looks the same.
+  // A missing column is noted even though it has a default, because its header may be misspelt.
   const [first] = all.sites
   for (const column of first && typeof valueAt(all.source.value, ['sites']) === 'string'
     ? Object.keys(first.values)
     : [])
     if (!Object.hasOwn(first?.cells ?? {}, column) && columnsOf(all.source).has(column))
       notes.push(`the table has no column ${column}, so all sites have its default`)
-  // EST has no summer time, and CST is not China's.
+  // Three-letter time zones get a note because they mislead: EST has no summer time, and CST is not China's zone.
   for (const zone of new Set(all.sites.map(({ host, rendered }) => (rendered ?? host)?.timeZone ?? '')))
     if (/^[a-z]{3}$/i.test(zone) && zone.toUpperCase() !== 'UTC')
       notes.push(`the zone ${zone} means ${zoneNamed(zone)}`)
@@ -210,7 +211,10 @@ const ofSites = (
   file: unknown = null,
 ): Difference[] => (sites.length === 0 ? [] : [{ kind, key, live: null, file, sites }])
 
-/** Sites with secrets, all of whose hosts have joined since those were sealed. A rollback has the envelopes of its original. */
+/**
+ * Returns the sites whose hosts all joined after the site's secrets were sealed. A rollback reuses the envelopes of the
+ * revision that it restores, so that revision's time counts.
+ */
 async function sitesWithNewHosts(
   session: World['session'],
   current: Revision | undefined,
@@ -226,14 +230,17 @@ async function sitesWithNewHosts(
   )
 }
 
-/** Rows of shops that have yet to join. A name is rather misspelt if it resembles a site without a row, and then pruning would stop that site. */
+/**
+ * Returns the sites that have a row but have not joined the mesh yet. A name that resembles a site without a row is
+ * refused as a likely typo, because pruning would stop that site.
+ */
 function absentSites(world: World, { sites }: Written, prune: readonly string[]): string[] {
   const known = new Set(world.sites.map(({ name }) => name))
   const unlisted = [...known.difference(new Set(sites.map(({ name }) => name)))]
   const absent = sites.filter(({ name }) => !known.has(name))
   const digits = (name: string): number => Number(name.replaceAll(/\D/g, ''))
   for (const { name, refuse } of absent) {
-    // shop-41 is not a misspelt shop-40.
+    // Only names with the same number are compared: shop-41 is not a misspelt shop-40.
     const others = unlisted.filter((other) => digits(other) === digits(name))
     if (absent.length === sites.length || prune.length > 0 || nearest(name, others) !== undefined)
       refuse('name', noSuchSite(name, unlisted))
@@ -295,7 +302,11 @@ async function checkConfig(source: Source, site: Site, config: string): Promise<
   blame(source, site, { path: ['host', 'config', ...failure.key.split('.')], why: failure.why })
 }
 
-/** @param earlier What the name meant in the last revision. The fleet keeps that image, also when its site is cut off or has removed the name. */
+/**
+ * Resolves an image name by searching the mesh.
+ * @param earlier The image that the name meant in the last revision. The fleet keeps that image even if the image's
+ * site is cut off or has removed the name.
+ */
 async function findImage(
   { session }: World,
   name: string,
@@ -306,7 +317,7 @@ async function findImage(
     const { bytes, container, dataBytes, image } = await session.get('image.search', { name }, ANSWER_MS)
     if (IMAGE_ID.test(name) && image !== name)
       return refuse(`a peer has answered with another image for ${name}`)
-    // Without the digest, which differs between sites that have the same image.
+    // The container's digest is left out, because it differs between sites that have the same image.
     const kind = container && { arch: container.arch, ...(container.system && { system: true }) }
     return { image, bytes, dataBytes, ...(kind && { container: kind }) }
   } catch (error) {
@@ -318,7 +329,10 @@ async function findImage(
   }
 }
 
-/** The last revision that came from files, if it is no longer in force and the draft is the same: a nightly `apply` must not bring it back. */
+/**
+ * Returns the number of the last revision published from files, if that revision was withdrawn or rolled back and
+ * equals the draft. A nightly `apply` must not bring such a revision back.
+ */
 async function undoneRevision(
   { session }: World,
   draft: Draft,
@@ -379,7 +393,10 @@ function wavesOf({ number, pruned, sites, waves }: Revision): string[] {
   )
 }
 
-/** A site compares its VM with its revision, and knows nothing of the files. An update ends the drift of system disks and locked keys. */
+/**
+ * Sets `isOfRevision` and `isReplaced` on a drift. A site compares its VM with its revision, not with the files. The
+ * next update overwrites drift of system disks and locked keys.
+ */
 function withOutlook(drift: Difference, { sites }: Written, haveFilesChanged: boolean): Difference {
   const rendered = sites.find(({ name }) => name === drift.sites?.[0])?.rendered
   if (rendered === undefined || drift.key === 'state') return drift

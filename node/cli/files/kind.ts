@@ -1,4 +1,4 @@
-/** What a kind of document gives to `diff` and `apply`, and what the kinds share. */
+/** The interface that each kind of document implements for `diff` and `apply`, and helpers that the kinds share. */
 import { isDeepStrictEqual } from 'node:util'
 import type { z } from 'zod'
 import { nearest, type Path } from '../../base/config/yaml.ts'
@@ -15,27 +15,33 @@ import type { Difference } from './entry.ts'
 
 export type Kind = {
   readonly schema: z.ZodType
-  /** Asks no peer. @throws GodwitError for a mistake */
+  /**
+   * Parses and validates a document without contacting a peer.
+   * @throws GodwitError for a mistake
+   */
   read(source: Source, io: Io): Wanted
 }
 
 export type Wanted = {
   readonly name: string
-  /** Names of its kind that have to exist first. */
+  /** The names of documents of the same kind that must be applied first. */
   readonly after?: readonly string[]
-  /** Changes nothing. @throws GodwitError for what would be refused */
+  /**
+   * Compares the document with the mesh, without changing anything.
+   * @throws GodwitError if the change would be refused
+   */
   plan(world: World): Promise<Plan>
 }
 
 export type Plan = {
-  /** What the plan depends on. The check index is made of it. */
+  /** The live state on which the plan depends. The check index is a digest of it. */
   readonly read: unknown
   readonly isNew?: boolean
   readonly differences: readonly Difference[]
   readonly notes?: readonly string[]
-  /** Undefined: `apply` has nothing to do. */
+  /** Carries out the plan. Undefined if there is nothing to do. */
   readonly apply: (() => Promise<unknown>) | undefined
-  /** Waits for the effect, once all plans are applied. */
+  /** Waits until the change has taken effect. It is called after all plans are applied. */
   readonly settle?: () => Promise<unknown>
 }
 
@@ -43,22 +49,22 @@ export type World = {
   readonly session: Session
   readonly isApply: boolean
   readonly sites: readonly SiteView[]
-  /** Reads no secret for `diff`. */
+  /** Seals secrets for a site. For `diff` it is a stub that reads no secret. */
   readonly seal: ReturnType<typeof secretSealer>
-  /** Whether the files describe it. */
+  /** Returns whether the files contain a document of this kind and name. */
   declares(kind: string, name: string): boolean
-  /** Asked once for all documents. */
+  /** Fetches a list once, and caches it for all documents. */
   list<M extends 'fleet.list' | 'network.list' | 'project.list' | 'vm.list'>(method: M): Promise<Answer<M>>
   /** Quotas as the files have them, by project. Projects are planned first. */
   readonly quotas: Map<string, Answer<'project.list'>[number]['quota']>
-  /** Of the networks that are planned so far, by name. */
+  /** The subnets of the networks planned so far, by network name. */
   readonly subnets: Map<string, string>
 }
 
-/** One answer of another site over a slow link. */
+/** The timeout for one answer from another site over a slow link. */
 export const ANSWER_MS = 30_000
 
-/** Down to single values, as far as both sides have the same form. */
+/** Compares a live value with the file's value. It descends to single values as far as both have the same structure. */
 export function differences(
   live: unknown,
   file: unknown,
@@ -79,7 +85,7 @@ export function differences(
   return [{ kind, key, live: live ?? null, file: file ?? null }]
 }
 
-/** The value without its keys that are undefined. */
+/** Returns a deep copy of the value without its undefined keys. */
 export const plain = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T
 
 export function needsSite({ sites }: World, source: Source, path: Path, site: string): void {
@@ -112,7 +118,7 @@ export const exists = async (
   (kind === 'project' && name === 'default') ||
   (await world.list(`${kind}.list`)).some((each) => each.name === name)
 
-/** Ends a step of `apply` that no peer has refused. */
+/** Fails a step of `apply` that is incomplete although no peer has refused it. */
 export function unfinished(message: string, exit = PARTIAL): never {
   throw new Refused({
     schema: SCHEMA,
@@ -126,7 +132,7 @@ export function unfinished(message: string, exit = PARTIAL): never {
   })
 }
 
-/** A dry run. `diff` goes without it for an operator who may only read. */
+/** Awaits a dry run. `diff` ignores a denied dry run, so that it works for a read-only operator. */
 export async function rehearse<T>({ isApply }: World, asked: Promise<T>): Promise<T | undefined> {
   try {
     return await asked
@@ -138,14 +144,20 @@ export async function rehearse<T>({ isApply }: World, asked: Promise<T>): Promis
 
 export const isDenied = (error: unknown): boolean => envelopeOf(error, '').exit === 3
 
-/** A site or a group does not answer, which is no mistake in the files. */
+/** Returns whether the error means that a site or group does not answer, which is no mistake in the files. */
 export const isAway = (error: unknown): boolean =>
   ['PEER_UNREACHABLE', 'TIMEOUT', 'NO_LEADER', 'NO_QUORUM'].includes(envelopeOf(error, '').code)
 
-/** Each silent site takes a timeout, and a peer answers only so many requests of one command at a time. */
+/**
+ * The number of concurrent requests. Each unreachable site costs a timeout, but a peer answers only a limited number of
+ * one command's requests at a time.
+ */
 const AT_ONCE = 8
 
-/** After a failure no item is begun. It throws that of the first item, so the same mistake is named each time. */
+/**
+ * Maps the items with limited concurrency, and starts no new item after a failure. It throws the error of the earliest
+ * failed item in the list, so every run reports the same mistake.
+ */
 export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {
   const [begun, rest] = [[] as Promise<R>[], items.values()]
   const work = async (): Promise<void> => {

@@ -19,11 +19,14 @@ export const KINDS = {
 export type KindName = keyof typeof KINDS
 export const KIND_NAMES = Object.keys(KINDS) as KindName[]
 
-/** A document has its name under the key of its kind. It may also have the key of an earlier kind, as a fleet has `vm` and `project`. */
+/**
+ * Returns the kind of a document. A document has its name under the key of its kind. It may also have the key of an
+ * earlier kind, as a fleet has `vm` and `project`.
+ */
 export function kindOf(source: Source): KindName {
   const value = isMap(source.value) ? source.value : {}
   if (isMap(value['vm'])) return 'fleet'
-  // A spec for `vm create -f`.
+  // A document with `disks` is a plain spec, as `vm create -f` takes it.
   if ('disks' in value && !('fleet' in value)) return 'vm'
   const [first = ''] = Object.keys(value)
   const near = nearest(first, KIND_NAMES)

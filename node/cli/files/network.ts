@@ -108,7 +108,7 @@ async function plan(world: World, source: Source, written: Written): Promise<Pla
       let last = rules && (await setRules(session, name, rules))
       if (action !== (live?.default ?? action))
         last = await session.get('network.rule.default', { name, action })
-      // Its notes are about tags that no VM has, and the VMs come next.
+      // The change's notes are dropped. They warn of tags that no VM has, but the VMs are applied after the networks.
       if (last !== undefined && reportChange(session, { ...last, notes: [] }) !== 0)
         unfinished('not every host has applied its rules')
     },
@@ -123,7 +123,10 @@ const changedRules = (live: readonly string[], file: readonly string[]): Differe
     differences(live[at], file[at], `rules[${at}]`),
   )
 
-/** The new list grows in front of the old one, so until that is removed a connection meets either a new rule or its old one. */
+/**
+ * Replaces a network's rules one step at a time. The new rules are inserted before the old rules are removed, so a
+ * connection always matches either a new rule or its old rule.
+ */
 async function setRules(
   session: Session,
   name: string,

@@ -11,7 +11,7 @@ const ACTIONS = {
   failed: ['!', 'failed', 'failed'],
 } as const
 
-/** `-o json` has all of a value. */
+/** Longer values are truncated in text output. `-o json` prints them in full. */
 const VALUE_LENGTH_MAX = 160
 
 export async function printEntries(

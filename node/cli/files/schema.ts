@@ -1,4 +1,7 @@
-/** JSON Schema of the documents, for editors. It is made from the schemas that read them, and widened by what people may write. */
+/**
+ * Generates the JSON Schema of the documents, for editors. It is derived from the Zod schemas, and widened to accept
+ * the other notations that people may write.
+ */
 import { z } from 'zod'
 import { SPEC_ALIASES } from '../../vm/spec-size.ts'
 import { KIND_NAMES, type KindName, KINDS } from './kinds.ts'
@@ -7,7 +10,7 @@ type Schema = z.core.JSONSchema.JSONSchema
 
 const PLACEHOLDER: Schema = { type: 'string', pattern: String.raw`\$\{site\.` }
 
-/** As the reader has it. Draft 7 is the one that all editors know. */
+/** Returns the JSON Schema of a kind before widening. It targets draft 7, which all editors support. */
 export const keysOf = (kind: KindName): Schema =>
   z.toJSONSchema(KINDS[kind].schema, { io: 'input', target: 'draft-7' })
 
@@ -30,7 +33,7 @@ function widened(schema: Schema, isTemplate: boolean, key = ''): Schema {
     .map(([alias]) => [alias, { type: ['string', 'integer'], description: 'a size with its unit: 2GiB' }])
   const wide = {
     ...schema,
-    // `port: 80` is read as it was typed.
+    // A string key also accepts numbers and booleans, because `port: 80` is read as the text that was typed.
     ...(type === 'string' && { type: ['string', 'number', 'boolean'] }),
     ...(items !== undefined && { items: inner(items) }),
     ...(typeof others === 'object' && { additionalProperties: inner(others) }),

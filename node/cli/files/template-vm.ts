@@ -9,7 +9,10 @@ import type { Session } from '../session.ts'
 import { readDocuments } from './documents.ts'
 import { columnsOf, headOf, render, rowsOf } from './fleet-document.ts'
 
-/** @param complete Adds what flags say, before the secrets are sealed. */
+/**
+ * Renders the spec of one VM from the fleet's document in `file`, and seals its secrets.
+ * @param complete Adds the values of flags to the spec, before the secrets are sealed.
+ */
 export async function fromTemplate(
   session: Session,
   file: string,
