@@ -1,6 +1,6 @@
 /**
- * One copy in memory of what all peers of a simulation hold alike. In a mesh of n peers each has a record of every other one:
- * with a copy for each, 2,048 peers would need several GB for those alone.
+ * Keeps a single copy in memory of the data that is the same on all simulated peers. In a mesh of n peers each has a
+ * record of every other peer: with a copy for each, 2,048 peers would need several GB for these records alone.
  *
  *   bytes     the newest value of each key in any store of a world
  *   decoded   what is read from the same bytes: records of known peers, reports that are sent to all, the mesh's state.
@@ -19,7 +19,7 @@ import type { World } from './world.ts'
 type Pairs = Map<string, Uint8Array>
 const newest = new WeakMap<World, Pairs>()
 
-/** The value, or an equal one that another host has stored under the same key. */
+/** Returns an equal value that another host has stored under the same key, or `value` itself if there is none. */
 export function sharedBytes(world: World, key: string, value: Uint8Array): Uint8Array {
   let pairs = newest.get(world)
   if (pairs === undefined) newest.set(world, (pairs = new Map()))
@@ -29,26 +29,35 @@ export function sharedBytes(world: World, key: string, value: Uint8Array): Uint8
   return value
 }
 
-/** Whether each reader gets objects of its own, by the name of the codec. */
+/**
+ * The names of the codecs whose decoded values are shared. The flag is true if each reader needs mutable objects of its
+ * own.
+ */
 const SHARED: ReadonlyMap<string, boolean> = new Map([
   [knownPeer.name, false],
   [digest.name, false],
   [sample.name, false],
   [meshState.name, true],
 ])
-/** By the memory in which the frame is, because each reader has a view of its own; then by codec and place. */
+/**
+ * The cache of decoded values. The outer key is the frame's underlying buffer, because each reader has its own view of
+ * it. The inner key is the codec's name with the frame's offset and length.
+ */
 const decoded = new WeakMap<ArrayBufferLike, Map<string, unknown>>()
 
 /**
- * Codecs whose messages reach the receiver without being decoded, which saves time because most frames are theirs. That is safe:
- * no peer writes into these frames, and none of their fields depends on the feature level.
+ * Codecs whose messages reach the receiver without being decoded, which saves time because most frames use these
+ * codecs. That is safe: no peer writes into these frames, and none of their fields depends on the feature level.
  */
 const PASSED: ReadonlySet<string> = new Set([membership.name, raft.name])
 type Passed = { readonly frame: Uint8Array; readonly value: unknown }
 let newestEncoded: Passed | undefined
 let arriving: Passed | undefined
 
-/** A frame on its way: `bytes` that the sender cannot change any more. `arrive` is called before the receiver decodes them. */
+/**
+ * Prepares a frame for delivery, and returns `bytes` that the sender cannot change. Call `arrive` just before the
+ * receiver decodes the bytes.
+ */
 export function inFlight(frame: Uint8Array): { readonly bytes: Uint8Array; readonly arrive: () => void } {
   const passed = newestEncoded?.frame === frame ? newestEncoded : undefined
   newestEncoded = undefined
@@ -86,7 +95,7 @@ function ownObjects(value: unknown): unknown {
 }
 
 function frozen<T>(value: T): T {
-  // The bytes in it are views, which cannot be frozen.
+  // Byte arrays are skipped, because typed arrays cannot be frozen.
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value
   if (Object.isFrozen(value)) return value
   for (const each of Object.values(value)) frozen(each)

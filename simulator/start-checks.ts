@@ -1,4 +1,7 @@
-/** What keeps QEMU from starting a guest on a host (node/drivers/qemu/guest-start.ts), for the twin of the hypervisor. */
+/**
+ * Gives the simulated hypervisor the checks that keep QEMU from starting a guest on a host
+ * (node/drivers/qemu/guest-start.ts).
+ */
 import type { MachineConfig } from '../node/drivers/guests.ts'
 import { portInUse } from '../node/drivers/qemu/start-messages.ts'
 import { slotted } from '../node/vm/disk-slots.ts'
@@ -15,7 +18,10 @@ type Host = {
   readonly hypervisor: SimHypervisor
 }
 
-/** A host that publishes no abilities has every bridge and firmware. */
+/**
+ * Returns why the guest cannot start on the host, or `undefined` if it can. A host that publishes no abilities is
+ * assumed to have every bridge and firmware.
+ */
 export function whyUnfit(
   { abilities, devices, disks, hypervisor, listeners }: Host,
   { name, spec, vm }: MachineConfig,

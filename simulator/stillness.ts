@@ -1,23 +1,23 @@
 /**
- * Ends a run in which time stands still, because events cause each other without any delay: it would never end by itself.
- * The error names the code that schedules these events. To find that out is expensive, so it begins shortly before the
- * limit.
+ * Ends a run in which time stands still, because events cause each other without any delay: it would never end by
+ * itself. The error names the code that schedules these events. Capturing stack traces for that is expensive, so it
+ * begins only shortly before the limit.
  */
 
-/** The newest events, whose origins are looked up. */
+/** The number of events before the limit for which a stack trace is captured. */
 const NOTED = 1_000
 const SHOWN = 3
-/** Files through which every event is scheduled. */
+/** Matches the files through which every event is scheduled. Their stack frames do not show an event's origin. */
 const SCHEDULERS = /\/simulator\/(?:world|stillness|peer-process|connection)\.ts|\/node\/timers\.ts/
 
 export class Stillness {
   readonly #most: number
   readonly #origins = new Map<string, number>()
   #events = 0
-  /** Whether the origin of each new event is wanted. */
+  /** Whether time has stood still for so long that `note` should be called for each new event. */
   isLong = false
 
-  /** `most`: events at one moment. */
+  /** `most` is the limit on the number of events at one virtual time. */
   constructor(most: number) {
     this.#most = most
   }
@@ -29,14 +29,14 @@ export class Stillness {
     this.#origins.clear()
   }
 
-  /** An event runs at the same time as the one before it. */
+  /** Counts an event that runs at the same virtual time as the previous event. Throws at the limit. */
   step(nowMs: number): void {
     this.#events++
     if (this.#events >= this.#most) throw new Error(this.#text(nowMs))
     this.isLong = this.#events >= this.#most - NOTED
   }
 
-  /** Notes who schedules an event. */
+  /** Records which code is scheduling an event, from the stack trace. */
   note(): void {
     const frames = (new Error().stack ?? '').split('\n').slice(1)
     const origin = frames.find((frame) => !SCHEDULERS.test(frame)) ?? frames.at(-1) ?? ''

@@ -1,6 +1,6 @@
 /**
- * Twin of the store on virtual time. A crash is a power cut: synced batches survive, and of the later ones a prefix
- * that the seed chooses.
+ * Simulates the store on virtual time. A crash is a power cut: synced batches survive, and so does a prefix of the
+ * later batches, whose length the seed chooses.
  */
 import { failed, ok, type Done } from '../protocols/outcome.ts'
 import type { Failure } from '../protocols/errors.ts'
@@ -13,22 +13,25 @@ import type { World } from './world.ts'
 
 type Waiting = { readonly batch: readonly Op[]; readonly durable: boolean; readonly done: Done<void> }
 
-/** An fsync of a small SSD or an SD card. */
+/** The duration of an fsync on a small SSD or an SD card. */
 const SYNC_MS = { min: 1, max: 6 }
-/** A write that stays in the page cache. */
+/** The duration of a write that stays in the page cache. */
 const CACHE_MS = 0.1
-/** Unsynced batches in the page cache. Beyond that the kernel writes back the oldest. */
+/** The most unsynced batches in the page cache. Beyond that, the kernel writes back the oldest batches. */
 const UNSYNCED_MAX = 256
 
 export class SimStore implements Store {
   /** While set, every write fails with DISK_FULL. */
   full = false
-  /** While set, every write fails with this. */
+  /** While set, every write ends with this failure. */
   fail: Failure | undefined
   readonly #world: World
   readonly #name: string
   readonly #random: Random
-  /** The records at the start, of which hosts share most, and the changes that survive a power cut for certain. */
+  /**
+   * `#found` holds the records at the start, most of which hosts share. `#synced` holds the changes that are certain to
+   * survive a power cut.
+   */
   readonly #found: readonly Pair[]
   readonly #synced = new Map<string, Uint8Array | undefined>()
   /** Batches in progress or in the page cache, in order. */
@@ -62,7 +65,7 @@ export class SimStore implements Store {
     this.#world.after(0, () => this.#flush())
   }
 
-  /** The power fails: writes in progress and later ones get no answer. `reopen` returns what is left. */
+  /** Simulates a power cut. Writes in progress and later writes get no answer. `reopen` returns the data that survives. */
   crash(): void {
     if (this.#crashed) return
     this.#crashed = true
@@ -73,13 +76,13 @@ export class SimStore implements Store {
     this.#waiting = []
   }
 
-  /** The state that a power cut now would leave for certain. */
+  /** Returns the state that is certain to survive if the power fails at this moment. */
   whatACrashLeaves(): Pick<Store, 'recovered'> {
     const pairs = withChanges(this.#found, this.#synced)
     return { recovered: (prefix) => pairs.filter(([key]) => key.startsWith(prefix)) }
   }
 
-  /** The same disk in the next life of its host. Nothing is lost without a crash. */
+  /** Returns the store as the host finds it at its next start. Nothing is lost unless `crash` was called. */
   reopen(): SimStore {
     for (const batch of this.#unsynced) this.#apply(batch)
     this.#crashed = true
@@ -113,7 +116,7 @@ export class SimStore implements Store {
     }
     for (const batch of this.#unsynced.splice(0, Math.max(0, this.#unsynced.length - UNSYNCED_MAX)))
       this.#apply(batch)
-    // Batches behind a failed one fail with it, as in storage/level/store.ts.
+    // Batches that are queued behind a failed batch fail with it, as in storage/level/store.ts.
     const ended = failure === undefined ? merged : [...merged, ...this.#waiting.splice(0)]
     for (const { done } of ended) done(failure === undefined ? ok(undefined) : failed(failure))
     this.#busy = this.#waiting.length > 0
@@ -133,7 +136,10 @@ export class SimStore implements Store {
   }
 }
 
-/** Hosts share records (shared-values.ts), and each checks all of its own when it starts. */
+/**
+ * A cache of checked records. Hosts share records (shared-values.ts), and each host checks all of its records when it
+ * starts.
+ */
 const checks = new WeakMap<Uint8Array, CheckedRecord & { readonly at: string }>()
 function checked(at: string, value: Uint8Array): CheckedRecord {
   const known = checks.get(value)
@@ -143,5 +149,5 @@ function checked(at: string, value: Uint8Array): CheckedRecord {
   return made
 }
 
-/** A caller may reuse its buffer. */
+/** Copies the value of a put, because the caller may reuse its buffer. */
 const copy = (op: Op): Op => (op.kind === 'put' ? { ...op, value: new Uint8Array(op.value) } : op)

@@ -1,8 +1,9 @@
 /**
  * Runs the real command line against simulated peers. Only its connection and its clock are replaced.
  *
- * Invariant: one thing goes on at a time. The world stands still while a command works, and waits end one after the other, in the order
- * in which the world has ended them. So a run repeats exactly, however long a command takes to load its modules.
+ * Invariant: only one thing runs at a time. Virtual time stands still while a command works, and waits end one after
+ * the other, in the order in which the simulation has ended them. So a run repeats exactly, however long a command
+ * takes to load its modules.
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import { VERSION } from '../node/base/version.ts'
@@ -27,12 +28,12 @@ export type Exchange = {
   readonly outcome: Outcome<Answered>
 }
 
-/** A command that runs, and how many of its calls wait for the world. */
+/** A running command, with the number of its calls that are waiting for the simulation. */
 type Running = { waits: number; readonly exchanges: Exchange[] }
 
 /** The end of a wait is noticed within this many virtual ms. */
 const STEP_MS = 2
-/** The folder of the commands as peers see it. The real one has another name in each run. */
+/** The commands' working directory as peers see it. It replaces the real directory, whose name differs in each run. */
 const FOLDER = '/nonexistent/operator'
 
 export class Terminals {
@@ -42,7 +43,7 @@ export class Terminals {
   readonly #running = new Set<Running>()
   readonly #ended: (() => void)[] = []
   readonly #awaitingChange = new Set<() => void>()
-  /** Requests without an answer, each with what tells it that its peer has ended. */
+  /** The unanswered requests. `lose` fails a request when its peer has exited. */
   readonly #open = new Set<{ host: SimHost; node: Node; lose(): void }>()
 
   constructor(world: World, shell: Pick<Io, 'cwd' | 'env'> = { cwd: FOLDER, env: {} }) {
@@ -51,7 +52,10 @@ export class Terminals {
     this.#dice = world.random('terminals')
   }
 
-  /** Runs the world, and `check` after each event, until `play` has ended. It may await only the methods of this class. */
+  /**
+   * Runs the simulation until `play` has settled, and calls `check` after each event. `play` may await only the methods
+   * of this class.
+   */
   async drive<T>(play: Promise<T>, untilMs: number, check: () => void): Promise<T> {
     const world = this.#world
     const state = { isOver: false }
@@ -90,7 +94,7 @@ export class Terminals {
       stopped: () => new Promise(() => {}),
       connect: () => this.connect(host, command),
     }
-    // Two commands that are typed together take turns as well.
+    // This wait makes two commands that are started together run one at a time too.
     await this.sleep(0)
     this.#running.add(command)
     const code = await runCli(words, io)
@@ -102,7 +106,7 @@ export class Terminals {
     return this.wait((done) => void this.#world.after(ms, done))
   }
 
-  /** Waits until some command asks a peer for a change, and at most that long. */
+  /** Waits until some command asks a peer for a change, but for at most `withinMs`. */
   nextChange(withinMs: number): Promise<void> {
     return this.wait((done) => {
       const end = (): void => {
@@ -113,7 +117,7 @@ export class Terminals {
     })
   }
 
-  /** Waits for a callback of the world. */
+  /** Calls `begin`, and waits until the simulation calls the `done` that `begin` was given. */
   wait<T = void>(begin: (done: (value: T) => void) => void): Promise<T> {
     return this.#wait({ waits: 0 }, begin)
   }

@@ -1,6 +1,6 @@
 /**
- * Twin of the transport on virtual time. It dials connections when they are needed, and keeps those that the network
- * keeps.
+ * Simulates the transport on virtual time. It dials connections when they are needed, and keeps standing connections if
+ * the simulated network is set to keep them.
  */
 import assert from 'node:assert/strict'
 import type { Failure } from '../protocols/errors.ts'
@@ -46,10 +46,10 @@ import { keepAlive } from './keep-alive.ts'
 
 type Frame = { readonly protocol: string; readonly bytes: Uint8Array }
 type Dial = { frames: Frame[]; readonly waiting: ((connection: Connection | undefined) => void)[] }
-/** Ends a request whose connection has ended. */
+/** A function that fails a request whose connection has ended. */
 type Abort = () => void
 
-/** Stream id, protocol and length of a frame, plus the overhead of encryption. */
+/** The bytes added to each frame: its stream id, protocol and length, plus the overhead of encryption. */
 const HEADER_BYTES = 40
 const NOBODY: ReadonlySet<PeerId> = new Set()
 const NOBODY_PARTS = { protocol: '', frames: new Map<PeerId, Uint8Array>() }
@@ -70,7 +70,7 @@ export class SimTransport implements Transport {
   readonly #watchers: Parameters<Transport['watch']>[0][] = []
   #neighbours = ALL_KEPT
   #isPinging = false
-  /** The round trips to peers whose connections were closed as unused. */
+  /** The last round-trip times to peers whose connections were closed as unused. */
   readonly #earlierMs = new Map<PeerId, number | undefined>()
   #connected: readonly PeerId[] = []
   #removalNotices: { readonly protocol: string; readonly frames: ReadonlyMap<PeerId, Uint8Array> } =
@@ -233,7 +233,7 @@ export class SimTransport implements Transport {
     return 2 * this.#network.links.latencyMs(connection.dialler.port, connection.listener.port)
   }
 
-  /** The simulated network loses connections, not packets. */
+  /** Reports no packet loss, because the simulated network loses connections, not packets. */
   packetLoss(): undefined {
     return undefined
   }
@@ -242,7 +242,7 @@ export class SimTransport implements Transport {
     return { sentBytes: 0, receivedBytes: 0, ...this.#carried.get(peer) }
   }
 
-  /** The simulated network has no NAT, so no peer needs a relay. */
+  /** Returns `direct` for every connected peer. The simulated network has no NAT, so no peer needs a relay. */
   path(peer: PeerId): Path | undefined {
     return this.#connections.has(peer) ? 'direct' : undefined
   }
@@ -271,7 +271,7 @@ export class SimTransport implements Transport {
     }
   }
 
-  /** The live connection to a peer, for other twins. */
+  /** Returns the live connection to a peer, for other parts of the simulator. */
   connectionTo(peer: PeerId): Connection | undefined {
     return this.#connections.get(peer)
   }
@@ -281,7 +281,7 @@ export class SimTransport implements Transport {
     this.#services.get(protocol)?.frame?.(from, bytes)
   }
 
-  /** Serves one request. @returns A function with which the caller withdraws it. */
+  /** Serves one request. Returns a function with which the caller withdraws the request. */
   answer(
     from: PeerId,
     connection: Connection,
@@ -371,14 +371,17 @@ export class SimTransport implements Transport {
     return connection.dialler.life === this.#end.life ? connection.dialler : connection.listener
   }
 
-  /** The transport at the other end, in the life that made the connection. */
+  /**
+   * Returns the transport at the other end, or `undefined` if that peer has exited or restarted since the connection
+   * was made.
+   */
   #across(connection: Connection): SimTransport | undefined {
     const { port, life } = connection.other(this.#endOf(connection))
     const peer = this.#network.peer(port.peer)
     return peer?.life === life ? peer.transport : undefined
   }
 
-  /** Uses the connection to a peer, and dials first if there is none. */
+  /** Calls `use` with the connection to a peer, and dials first if there is no connection. */
   #reach(to: PeerId, use: (connection: Connection | undefined) => void): void {
     const connection = this.#connections.get(to)
     if (connection !== undefined) return use(connection)
@@ -400,7 +403,7 @@ export class SimTransport implements Transport {
       if (there !== undefined)
         this.#network.links.charge(this.#end.port, there.port, CONNECTION_BYTES, 'connections')
       const earlier = this.#connections.get(to)
-      // Both peers dialled at once, and the other connection came first.
+      // If both peers dialled at once and the other connection came first, the new connection is closed.
       if (earlier !== undefined) connection?.close()
       else if (connection !== undefined && there !== undefined) {
         connection.onDown = () => {
@@ -409,7 +412,7 @@ export class SimTransport implements Transport {
         }
         connection.isQuiet = () =>
           this.#needOf(to) !== 'brisk' && there.transport.#needOf(this.self) !== 'brisk'
-        // One from an earlier life of this peer, whose end the other has not noticed.
+        // The other peer may still hold a connection from before this peer restarted, whose end it has not noticed.
         there.transport.#connections.get(this.self)?.close()
         there.transport.#up(this.self, connection)
         this.#up(to, connection)
@@ -425,7 +428,7 @@ export class SimTransport implements Transport {
     else this.#standing.missed(peer)
   }
 
-  /** Tells a removed peer that dials that it was removed. */
+  /** Sends a removal notice to a removed peer that has dialled this peer. */
   #refuseRemoved(to: SimTransport): void {
     const { protocol, frames } = this.#removalNotices
     const frame = frames.get(to.self)
@@ -455,7 +458,8 @@ export class SimTransport implements Transport {
     if (!this.#isPinging) this.#pingSoon()
     this.#network.world.record(`net ${this.self} up ${peer}`)
     this.#changed(peer, true)
-    // The peer has connected while our own dial is still in progress.
+    // The other peer may have connected while this peer's own dial is still in progress. The new connection then
+    // completes that dial.
     this.#end.life.run(() => {
       this.#dialled(peer, connection)
       for (const watcher of this.#watchers) watcher(peer, true, false)
@@ -482,7 +486,7 @@ export class SimTransport implements Transport {
     this.#network.topics.changed(this.self)
   }
 
-  /** Records the connection of a channel, which ends when the peer is no longer allowed. */
+  /** Records the connection of a channel, so that it can be closed when the peer is no longer allowed. */
   #trackChannel(peer: PeerId, connection: Connection): void {
     const channels = setOf(this.#channels, peer)
     channels.add(connection)
@@ -498,12 +502,12 @@ export class SimTransport implements Transport {
     for (const connection of Array.from(this.#channels.get(peer) ?? [])) connection.close()
   }
 
-  /** The peers to which a connection is always kept. */
+  /** Returns the peers to which a connection is always kept. */
   kept(): ReadonlySet<PeerId> {
     return this.#network.keep ? (this.#neighbours.standing ?? this.#standing.kept()) : NOBODY
   }
 
-  /** Dials until there is a connection. Of two peers the one with the lower id dials first. */
+  /** Dials the peer until there is a connection. The peer with the lower id dials first. */
   #keep(peer: PeerId): void {
     if (this.#keeping.has(peer)) return
     this.#keeping.add(peer)

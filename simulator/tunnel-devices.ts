@@ -1,4 +1,7 @@
-/** The twin of a host's WireGuard devices. They outlive its peer, and end with its power. Guests' packets are counted, not carried. */
+/**
+ * Simulates a host's WireGuard devices. The devices outlive the peer, and disappear when the host loses power. Guests'
+ * packets are counted, but not carried.
+ */
 import { hash } from 'node:crypto'
 import type {
   GuestBytes,
@@ -12,28 +15,31 @@ import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
 import type { TunnelPath } from '../protocols/tunnel/messages.ts'
 import type { SimNetwork, SimPeer } from './network.ts'
 
-/** To run a program. */
+/** The simulated time to run an external program. */
 const RUN_MS = 5
 const PORT = 4714
-/** On the wire: a probe with its echo, and the headers of a guest's packet. */
+/** The sizes on the wire of a probe with its echo, and of the headers around a guest's packet. */
 const BYTES = { probe: 216, headers: 110 }
 
 type Run = { readonly peer: SimPeer; watcher?: TunnelWatcher }
 
 export class SimTunnelDevices {
-  /** What its site's router does to UDP. */
+  /** How the router of the host's site treats UDP. */
   nat: 'open' | 'ports-kept' | 'ports-random' | 'udp-blocked' = 'open'
-  /** As other sites see it. */
+  /** The host's address as other sites see it. */
   address = '198.18.0.1'
   hasPrograms = true
   hasRouters: () => boolean
   plans: readonly TunnelPlan[] = []
-  /** While there are devices. */
+  /** The host's WireGuard key, which is set only while the host has devices. */
   key: string | undefined
   readonly #id: PeerId
   readonly #network: SimNetwork
   #run: Run | undefined
-  /** What each direct handshake was made with. It holds while that is the same. */
+  /**
+   * For each peer, the keys, NAT types, addresses and sessions of the last direct handshake. The handshake stays valid
+   * while these are unchanged.
+   */
   readonly #handshakes = new Map<PeerId, string>()
   readonly #guests = new Map<PeerId, GuestBytes>()
   readonly #wires = new Map<PeerId, number>()
@@ -67,7 +73,7 @@ export class SimTunnelDevices {
           return ok(this.key === undefined ? undefined : { key: this.key, port: PORT })
         }),
       probe: (to, probe) => this.#probe(to, probe),
-      // `#passes` decides what the mesh path carries.
+      // Nothing needs to be delivered, because `#passes` decides which packets get through on the mesh path.
       deliver: () => {},
       guestBytes: (done) => later(done, () => ok(new Map(this.#guests))),
       wires: (done) =>
@@ -82,7 +88,7 @@ export class SimTunnelDevices {
     }
   }
 
-  /** A packet of a guest; whether it arrives at once. */
+  /** Sends a guest's packet to another host, and returns whether it arrives at once. */
   send(to: PeerId, bytes = 100): boolean {
     const [other, plan] = [this.#network.tunnels.get(to), this.#planOf(to)]
     if (other === undefined || plan?.path === undefined || !plan.carries) {
@@ -96,7 +102,7 @@ export class SimTunnelDevices {
     return true
   }
 
-  /** Its last router is gone. */
+  /** Notifies the watcher that the host's last router is gone. */
   left(): void {
     this.#tell(0, (watcher) => watcher.left())
   }

@@ -1,4 +1,4 @@
-/** Twin of a host's Debian package, its operating system and its systemd. It runs the product's updater. */
+/** Simulates a host's Debian package, its operating system and its systemd, and runs the product's updater on them. */
 import { createPrivateKey, createPublicKey } from 'node:crypto'
 import { Runner } from '../node/base/routine.ts'
 import { Updater } from '../node/cluster/peers/updater.ts'
@@ -10,7 +10,7 @@ import type { SimHost } from './host.ts'
 import type { Life } from './peer-process.ts'
 import type { World } from './world.ts'
 
-/** What a broken release or configuration does to the peer. */
+/** The effect of a broken release or configuration on the peer. */
 export type Defect = 'exits' | 'hangs' | 'offline'
 
 const KEY = createPrivateKey({
@@ -18,7 +18,7 @@ const KEY = createPrivateKey({
   format: 'der',
   type: 'pkcs8',
 })
-/** The file for `--sign-with`, whose key all simulated hosts name. */
+/** The content of the key file for `--sign-with`. All simulated hosts trust this key. */
 export const SIGNING_KEY = KEY.export({ format: 'pem', type: 'pkcs8' }).toString()
 const SIGNER = Buffer.concat([
   Buffer.from('\0\0\0\x0bssh-ed25519\0\0\0\x20', 'latin1'),
@@ -31,27 +31,33 @@ const GONE = failed({ code: 'DAEMON_UNREACHABLE', socket: 'of the updater' })
 export class SimUpgrades {
   readonly signers = [SIGNER]
   readonly installed = { current: '', proven: '', staged: '', config: '' }
-  /** The kernel that runs, the one that boots by default and the one before it, and one for the next boot only. `panics` does that. */
+  /**
+   * The host's kernels: the running kernel, the default (`usual`), the previous default, and a kernel for the next boot
+   * only. A kernel named `panics` fails to boot.
+   */
   readonly kernel = { running: '', usual: '', previous: '', once: '' }
   record: UpgradeRecord = NO_UPGRADES
-  /** The feature level of the package that the host came with, if that is not the present one. */
+  /** The feature level of the host's initial package, if it differs from the current level. */
   firstLevel: number | undefined
-  /** A scenario that goes on to other checks lets no further trial begin. */
+  /** Whether new upgrade trials are blocked. A scenario sets this when it goes on to other checks. */
   isFrozen = false
   dpkgFault: string | undefined
   readonly #world: World
   readonly #host: SimHost
   readonly #cluster: Cluster
   readonly #defects: ReadonlyMap<string, Defect>
-  /** Of the updater, while it runs. */
+  /** The handle of the updater process while it runs. */
   #updater: { isAlive: boolean } | undefined
-  /** Whose restart holds the host's turn. */
+  /** The updater process that holds the host's turn to restart. */
   #holder: { isAlive: boolean } | undefined
   #reconnect: (() => void) | undefined
   #boots = 0
   #isDown = false
 
-  /** @param defects By the id of a release, or the text of a configuration. */
+  /**
+   * @param defects The defects of broken releases and configurations, keyed by the release's id or the configuration's
+   * text.
+   */
   constructor(world: World, cluster: Cluster, host: SimHost, defects: ReadonlyMap<string, Defect>) {
     this.#world = world
     this.#cluster = cluster
@@ -63,12 +69,15 @@ export class SimUpgrades {
     return this.#defects.get(this.installed.current) ?? this.#defects.get(this.installed.config)
   }
 
-  /** The host has power and tries a revision, so its peer may be down. */
+  /** Whether the host has power and is trying out a revision, in which case its peer may be down. */
   get hasPowerInTrial(): boolean {
     return !this.#isDown && this.record.trial !== undefined
   }
 
-  /** @returns Whether the peer gets as far as to run. */
+  /**
+   * Simulates a start of the peer, after a boot if the host was down. Returns false if a defect makes the peer exit at
+   * once.
+   */
   startsPeer(): boolean {
     if (this.#isDown) {
       const { once, usual } = this.kernel
@@ -101,7 +110,10 @@ export class SimUpgrades {
     return this.#port(life.clock)
   }
 
-  /** A step has its effect, and its process learns of that a moment later. */
+  /**
+   * Returns the simulated `Upgrades` port. Each step takes effect first, and its caller learns the outcome a moment
+   * later.
+   */
   #port(clock: Clock): Upgrades {
     const { installed } = this
     const step = <T>(done: Done<T>, work: () => Outcome<T>): void =>
@@ -206,7 +218,10 @@ export class SimUpgrades {
     this.#endLostTurn()
   }
 
-  /** As node/endpoints/control/restart-file.ts. */
+  /**
+   * Undoes the host's drain if the updater that held its turn to restart has died, as
+   * node/endpoints/control/restart-file.ts does.
+   */
   #endLostTurn(): void {
     const holder = this.#holder
     if (holder?.isAlive !== false) return

@@ -1,4 +1,4 @@
-/** Twin of the files with user data. A written file is on disk. */
+/** Simulates the files with VMs' user data. A written file is durable at once. */
 import type { UserDataFiles } from '../node/vm/user-data-files.ts'
 import { ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'
@@ -6,14 +6,14 @@ import { hash } from 'node:crypto'
 import type { SealingKeys } from '../node/reconcile/host-secrets.ts'
 import { publicKeyOf } from '../node/vm/envelope.ts'
 
-/** To write and sync a small file. */
+/** The time to write and sync a small file. */
 const WRITE_MS = 3
 
 export class SimUserData implements UserDataFiles {
   readonly #world: World
   readonly #texts: Map<string, string>
 
-  /** @param texts Outlives the peer. */
+  /** @param texts The user data by VM. The map stands for the disk, so it outlives the peer. */
   constructor(world: World, texts = new Map<string, string>()) {
     this.#world = world
     this.#texts = texts
@@ -36,7 +36,7 @@ export class SimUserData implements UserDataFiles {
   }
 }
 
-/** The id of a simulated peer holds no key, so its keys are derived from the id. */
+/** Returns sealing keys that are derived from a hash of the peer id, because the id of a simulated peer contains no key. */
 export const simSealingKeys = (self: string): SealingKeys => ({
   own: hash('sha256', self, 'buffer'),
   of: (peer) => publicKeyOf(hash('sha256', peer, 'buffer')),

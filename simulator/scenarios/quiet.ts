@@ -1,7 +1,7 @@
 /**
- * A mesh that has been idle for minutes, so that most peers are not connected, meets one fault after the other. Each must be shown by
- * all peers in time, and no peer may ever show one as gone that it reaches. Commands go to sites without a connection, and their
- * effects must show everywhere. In the end the mesh must be as quiet as before.
+ * Applies one fault after another to a mesh that has been idle for minutes, so that most peers are not connected. All
+ * peers must show each fault in time, and no peer may ever show a reachable peer as gone. Commands go to sites without
+ * a connection, and their effects must show everywhere. At the end the mesh must be as quiet as before.
  */
 import { showVms } from '../../node/features/vms/list.ts'
 import { KEEP_ALIVE_MS, MEETING_MS, UNUSED_MS } from '../../protocols/limits.ts'
@@ -17,17 +17,20 @@ import { type Scenario, Violation } from '../scenario.ts'
 
 const LOOK_MS = 500
 const FAULTS_PER_SEED = 3
-/** Until a site that is lost shows as such; a metered one; and whatever a peer that is cut off, or metered, sees. */
+/**
+ * The deadlines for showing a fault. Other sites must show a lost site within `site`, or within `metered` if the lost
+ * site is metered. Every peer, including cut-off and metered peers, must have a correct view within `all`.
+ */
 const SHOWN_MS = { site: 30_000, metered: 180_000, all: 180_000 }
 const HEALED_MS = 60_000
 const CHANGE_SHOWN_MS = 10_000
-/** 0.5 and 0.3 GB in 30 days, for each host. */
+/** The most traffic of an idle host: 0.5 GB in 30 days, or 0.3 GB for a metered host. */
 const BYTES_PER_S_MAX = { typical: 193, metered: 116 }
 
-/** Yields how long to wait. */
+/** A part of the scenario, written as a generator that yields the virtual milliseconds to wait. */
 type Script = Generator<number, void>
 
-/** Each starts the fault. @returns Its repair. */
+/** The faults by name. Each function starts its fault, and returns a function that repairs it. */
 const FAULTS: Readonly<Record<string, (cluster: Cluster, site: string, random: Random) => () => void>> = {
   'site cut off'({ network }, site) {
     network.cutSite(site)
@@ -81,7 +84,7 @@ class Play {
   readonly #cluster: Cluster
   readonly #random: Random
   readonly #moment: (name: string) => void
-  /** Pairs of hosts that the newest fault has parted. */
+  /** The pairs of hosts that cannot reach each other because of the latest fault. */
   #parted = new Set<string>()
 
   constructor(cluster: Cluster, moment: (name: string) => void) {
@@ -103,7 +106,8 @@ class Play {
       yield* this.#fault(name)
     }
     yield UNUSED_MS + 2 * MEETING_MS
-    // Leadership may move once more, minutes after an election, and a new leader dials the candidates for votes.
+    // Excess traffic counts only if it is measured twice. Leadership may move once more, minutes after an election, and
+    // a new leader dials the peers that could become voters.
     const excess = (yield* this.#excess()) && (yield* this.#excess())
     if (excess !== undefined) throw new Violation('quiet again', excess)
   }
@@ -142,7 +146,7 @@ class Play {
       )
     }
     yield* this.#until(`${name}: shown by all`, SHOWN_MS.all, () => this.#wrongView(cluster.hosts))
-    // A change that some peers miss, and that no digest repeats.
+    // Stopping the VM during the fault makes a change that some peers miss, and that no digest repeats.
     const host = this.#hostOfVm()
     const stops = host !== undefined && cluster.hostsOf(host.terms.site).every(({ running }) => running)
     if (stops) yield* this.#ask(host, 'vm.stop', { name: 'web', kill: true })
@@ -188,7 +192,10 @@ class Play {
     )
   }
 
-  /** `wrong`: undefined once all is as it should be. */
+  /**
+   * Waits until `wrong` returns `undefined` instead of the description of a problem. Throws a violation of `rule` after
+   * `mostMs`.
+   */
   *#until(rule: string, mostMs: number, wrong: () => string | undefined): Script {
     for (let ms = 0; ; ms += LOOK_MS) {
       this.#checkNoFalseLoss()
@@ -252,7 +259,7 @@ function switchOff(hosts: readonly SimHost[], how: 'cutPower' | 'kill'): () => v
   return () => hosts.forEach((host) => host.start())
 }
 
-/** The second site has three hosts, and one in four is metered. */
+/** Divides the peers into sites of one host. The second site has three hosts, and every fourth site is metered. */
 function sitesOf(peers: number): { name: string; peers: number; metered: boolean }[] {
   const sites = []
   for (let n = 0, left = peers; left > 0; n++) {

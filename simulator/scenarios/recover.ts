@@ -1,7 +1,8 @@
 /**
- * Two of three voters are lost. The third was cut off from them before, so it lacks their newest commits, among them
- * the takes of moved VMs. The operator recovers both groups on it. Later the other voters return with logs of the
- * older generation. VMs move all the time. After every event no VM runs twice.
+ * Tests the recovery of a group that has lost two of three voters. The third voter was cut off from them before, so it
+ * lacks their newest commits, among them the takes of moved VMs. The operator recovers the group (the mesh's or the
+ * site's) on the survivor. Later the other voters return with logs of the older generation. VMs move all the time.
+ * After every event no VM runs twice.
  */
 import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Guests } from '../checkers/guests.ts'
@@ -20,20 +21,26 @@ import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 const HARBOUR = 'harbour'
 const VMS = 12
 const VOTERS = 3
-/** In virtual ms. There are no faults and no commands after `faultsEnd`. */
+/** The schedule of the scenario, in virtual ms. There are no faults and no commands after `faultsEnd`. */
 const AT = { images: 8_500, vms: 9_500, moves: 16_000, cut: 18_000, faultsEnd: 52_000 }
 /**
- * How long the survivor lacks the newest commits, how long until it is recovered, and how long until the others
- * return.
+ * The survivor misses commits for `MISSES_MS`. The other voters then lose power, the survivor is recovered after
+ * `OFF_MS`, and the other voters return `BACK_MS` later.
  */
 const MISSES_MS = { least: 1_000, range: 4_000 }
 const OFF_MS = { least: 6_000, range: 4_000 }
 const BACK_MS = { least: 500, range: 8_000 }
-/** Moves start at most this long before the cut. Moves that hang after the recovery are cancelled at this interval. */
+/**
+ * The survivor's moves start at most `UNDER_WAY_MS` before it is cut off. Moves that hang after the recovery are
+ * cancelled every `CANCELS_MS`.
+ */
 const UNDER_WAY_MS = 4_000
 const CANCELS_MS = 700
 const FIRST_HOME: Epoch = [0, 1, 0, 0]
-/** The longest time to a refusal (docs/internals/design.md), and one interval of the measurement. */
+/**
+ * The deadline for refusing a write without a quorum: the limit in docs/internals/design.md plus one measurement
+ * interval.
+ */
 const REFUSED_MS = 2_050
 const TOKEN = { site: '', expiryMs: 600_000 }
 const VM = { spec: specNamed('more'), start: true, dryRun: false }
@@ -91,11 +98,11 @@ type Stage = {
   readonly cluster: Cluster
   readonly operators: Operators
   readonly moment: (name: string) => void
-  /** The group that loses most voters. */
+  /** The group that loses the majority of its voters. */
   readonly group: GroupName
 }
 
-/** The voters of the mesh's group, or of harbour's, as its leader records them. */
+/** Returns the voters of the mesh's group, or of the group of the site harbour, as the group's leader records them. */
 function votersOfGroup(cluster: Cluster, group: GroupName): SimHost[] {
   const hosts = group === 'mesh' ? cluster.hosts : cluster.hostsOf(HARBOUR)
   const status = hosts
@@ -115,19 +122,19 @@ function* lose(stage: Stage, dice: Random): Routine {
   const survivor = dice.pick(voters)
   let others = voters.filter((host) => host !== survivor)
   moment(`${group} loses most voters`)
-  // Cut off from the other voters only, or from all hosts: then the survivor also lacks what the hosts would have
-  // reported.
+  // The survivor is cut off either from the other voters or from all hosts. In the second case it also misses the
+  // hosts' reports.
   const away = dice.chance(0.5) ? others : cluster.hosts.filter((host) => host !== survivor)
   operators.evacuate(survivor)
   world.after(dice.below(UNDER_WAY_MS), () => cluster.cutOff(survivor, away))
   yield* sleep(UNDER_WAY_MS + dice.within(MISSES_MS))
   const at = ({ node }: SimHost): number => node?.context.agreement[group].appliedIndex ?? 0
-  // Voters that were added meanwhile.
+  // Voters that were added while the survivor was cut off are lost too.
   others = [...new Set([...others, ...votersOfGroup(cluster, group)])].filter((host) => host !== survivor)
   if (others.some((host) => at(host) > at(survivor))) moment('a tail is lost')
   for (const host of others) host.cutPower()
   network.heal()
-  // Some hosts that may have taken a VM report it only when they return.
+  // Some other hosts lose power too. If such a host has taken a VM, it can report that only when it returns.
   for (const host of cluster.hosts) {
     if (host === survivor || others.includes(host) || dice.chance(0.5)) continue
     world.after(dice.below(1_000), () => host.cutPower())
@@ -148,14 +155,17 @@ function* lose(stage: Stage, dice: Random): Routine {
   restart(stage, survivor)
 }
 
-/** Before the recovery: which commands are refused, how fast, and what can still be read. */
+/**
+ * Checks the survivor before the recovery: it must refuse a write in time, name the missing voters, and mark reads as
+ * stale.
+ */
 function checkRefusals({ cluster, group, moment }: Stage, survivor: SimHost, others: SimHost[]): void {
   if (others.some(({ running }) => running)) return
   const { world } = cluster
   const askedMs = world.nowMs
   const [write, params] = group === 'mesh' ? (['token.create', TOKEN] as const) : (['vm.create', VM] as const)
   cluster.ask(survivor, write, params, (outcome) => {
-    // One of them has returned, so there is a quorum, or soon will be.
+    // If a lost voter has returned, there is a quorum or soon will be, so the write may succeed.
     if (others.some(({ running }) => running)) return
     if (outcome.ok) throw new Violation('quorum', `${write} was agreed on by one voter of three`)
     const tookMs = world.nowMs - askedMs
@@ -209,9 +219,9 @@ function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
       for (const [name, vm] of operators.agreed()) {
         const { id } = vm
         const host = cluster.host(vm.host)
-        // The source promised the VM, or gave it up because it was taken. Every other record of that is lost, also the
-        // grant of a destination that lost power. Nobody can prove that the VM was not taken, so it waits for an
-        // operator.
+        // A VM may stay off if its source promised it, or gave it up because it was taken, and every other record of
+        // the move is lost. That includes the grant of a destination that lost power. No peer can prove that the VM was
+        // not taken, so it waits for an operator.
         const isHeld =
           cluster.hosts.some(({ node }) => node?.context.vms.promiseOf(id)?.m !== undefined) ||
           host.node?.context.vms.grantOf(id) === undefined
@@ -224,7 +234,7 @@ function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
   }
 }
 
-/** Every peer is in the newest generation, and has reported the VMs that it holds. */
+/** Checks that every peer is in the group's newest generation, and has reported the VMs that it holds. */
 function oneGeneration(cluster: Cluster, group: GroupName): void {
   const hosts = group === 'mesh' ? cluster.hosts : cluster.hostsOf(HARBOUR)
   const found = hosts.map(({ node, terms }) => ({

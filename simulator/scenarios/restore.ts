@@ -16,20 +16,26 @@ import { type Scenario, type ScenarioResult, Violation } from '../scenario.ts'
 const HARBOUR = 'harbour'
 const VMS = 12
 const FOUNDERS = 3
-/** In virtual ms. There are no faults and no commands after `faultsEnd`. */
+/** The schedule of the scenario, in virtual ms. There are no faults and no commands after `faultsEnd`. */
 const AT = { images: 8_500, vms: 9_500, moves: 16_000, faultsEnd: 62_000 }
-/** For each host in turn: how long before its end the backup is made, and how long the restored peer is refused. */
+/**
+ * One host is restored every `TURN_MS`. Its backup is `OLD_MS` old when it fails, and the restored peer is refused for
+ * `REFUSED_MS` before it is replaced.
+ */
 const TURN_MS = 11_000
 const OLD_MS = { least: 500, range: 4_500 }
 const DOWN_MS = 300
 const REFUSED_MS = { least: 1_000, range: 2_000 }
 const CANCELS_MS = 700
-/** Of the turns: the host ends right after it has offered a VM, whose destination stalls until about its return. */
+/**
+ * The share of restores in which the host fails right after it has offered a VM. The VM's destination then stalls until
+ * about the time when the host returns.
+ */
 const OFFERED_SHARE = 0.3
 const STALL_MS = { least: 1_500, range: 3_000 }
-/** Until the offer has arrived, and the mark of the data folder shows the promise. */
+/** The time for a move's offer to arrive, and for the mark of the source's data folder to show the promise. */
 const OFFER_MS = 100
-/** Shorter than a round trip inside a site. */
+/** The interval of polling for an offer, which is shorter than a round trip inside a site. */
 const POLL_MS = 0.2
 
 export const restore: Scenario = {
@@ -93,13 +99,15 @@ function turnBack(
 ): void {
   const { world } = cluster
   const dice = world.random(`turn ${world.nowMs}`)
-  // A group that loses its majority this way needs a recovery: see scenario role/recover-from-minority.
+  // The host must not be needed for a majority. A group that loses its majority by a restore needs a recovery, which
+  // the scenario role/recover-from-minority tests.
   const host = [picked, ...cluster.hosts].find((each) => each.running && isSpare(cluster, each))
   if (host === undefined) return
   const backup = host.backup()
   const then = heldBy(host)
   const strike = (): void => {
-    // Nothing was written since the backup, or so recently that the mark does not show it yet.
+    // The restore is skipped if nothing was written since the backup, or only so recently that the mark does not show
+    // it yet.
     if (!host.isOutdated(backup)) return moment('nothing noted since')
     const now = heldBy(host)
     if ([...then].some((grant) => !now.has(grant))) moment('with a grant that was given up since')
@@ -124,14 +132,14 @@ function turnBack(
   operators.evacuate(host)
   whenOffered(cluster, host, world.nowMs + OLD_MS.range, (destination) => {
     moment('with an offer that is still open')
-    // It takes the VM at about the time when its source is back.
+    // The destination stalls, so that it takes the VM at about the time when the source is back.
     destination.life.pause()
     world.after(dice.within(STALL_MS), () => destination.life.resume())
     world.after(OFFER_MS, strike)
   })
 }
 
-/** As soon as the host has promised a VM to a peer that runs, unless that takes too long. */
+/** Calls `then` as soon as the host has promised a VM to a running peer. Gives up at `untilMs`. */
 function whenOffered(
   cluster: Cluster,
   host: SimHost,
@@ -176,7 +184,7 @@ const groupsOf = ({ node }: SimHost) =>
 const isVoter = (group: ReturnType<typeof groupsOf>[number]): boolean =>
   votersOf(group.status().configuration).includes(group.member)
 
-/** Without this host, each group in which it votes still has a live majority. */
+/** Returns whether each group in which the host votes would still have a live majority without the host. */
 function isSpare({ hosts }: Cluster, host: SimHost): boolean {
   const living = new Set(
     hosts.filter((each) => each !== host).flatMap((each) => groupsOf(each).map(({ member }) => member)),

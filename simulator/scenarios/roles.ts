@@ -1,7 +1,7 @@
 /**
- * Voters and leaders in meshes of whole peers: a voter is lost, or a site with two of five; peers flap; many join at
- * once; all restart one after another. Clients write all the time. At the end the voters are those that the rules of
- * protocols/roles/ demand.
+ * Tests the choice of voters and leaders in meshes of complete peers: a voter is lost, or a site with two of five
+ * voters; peers flap; many join at once; all restart one after another. Clients write all the time. At the end the
+ * voters are those that the rules of protocols/roles/ demand.
  */
 import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Cluster } from '../cluster.ts'
@@ -12,7 +12,7 @@ import { type Scenario, Violation } from '../scenario.ts'
 import type { World } from '../world.ts'
 import { Writers } from '../writers.ts'
 
-/** By then the mesh has formed, and its voters were chosen and promoted. */
+/** The time by which the mesh has formed, and its voters have been chosen and promoted. */
 const SETTLED_MS = 45_000
 
 type Terms = {
@@ -23,11 +23,11 @@ type Terms = {
   readonly sites: (peers: number) => readonly number[]
   readonly peers: number
   readonly moments: readonly string[]
-  /** Whether writes may fail: those that a lost voter had just received may. */
+  /** Whether writes may fail in this scenario. A write may fail if a voter is lost just after receiving it. */
   readonly mayFail: boolean
-  /** Uplinks that sites share with another one, by the place of the site. */
+  /** The names of shared uplinks, keyed by the index of the site. */
   readonly uplinks?: Readonly<Record<number, string>>
-  /** Latency between sites, if not the usual range. */
+  /** The range of latencies between sites, if it differs from the default. */
   readonly wanMs?: { readonly min: number; readonly max: number }
   run(world: World, cluster: Cluster, moment: (name: string) => void): void
   end(cluster: Cluster): void
@@ -72,9 +72,7 @@ const scenario = (terms: Terms): Scenario => ({
   },
 })
 
-/**
- * Watches the mesh's voters after every event: how often they change, and that no single site has a majority of them.
- */
+/** Watches the mesh's voters, and counts and records their changes. */
 class Watched {
   readonly #cluster: Cluster
   #seen = ''
@@ -98,7 +96,7 @@ class Watched {
   }
 }
 
-/** The voters as the mesh's leader records them; empty while there is no leader. */
+/** Returns the voters as the mesh's leader records them, or an empty list while there is no leader. */
 function votersOf(cluster: Cluster): SimHost[] {
   const [leader] = cluster.hosts
     .flatMap((host) => {
@@ -198,8 +196,8 @@ const oneOfEachSite = scenario({
 })
 
 /**
- * From here on no client writes. The frames that a peer then receives from all others: half are telemetry, a third is
- * Raft.
+ * The time after which no client writes, so that idle traffic can be measured. Half of the frames that a peer then
+ * receives are telemetry, and a third are Raft messages.
  */
 const QUIET_MS = 86_000
 const QUIET_FRAMES_PER_S_MAX = 40

@@ -1,7 +1,7 @@
 /**
- * A large mesh that has formed before: all hosts start at once, nothing happens for a while, then the backbone between two
- * halves of the sites fails, and returns. Each half must notice that the other is gone, and afterwards all must be as before.
- * It shows what a mesh of that size takes, in virtual seconds and in CPU time.
+ * Measures what a large mesh costs, in virtual seconds and in CPU time. All hosts of an existing mesh start at once,
+ * and idle for a while. Then the backbone between two halves of the sites fails, and returns. Each half must notice
+ * that the other half is gone, and afterwards all peers must be connected again.
  */
 import { poll, type Routine, sleep } from '../../node/base/routine.ts'
 import { Cluster, evenSites } from '../cluster.ts'
@@ -9,12 +9,12 @@ import type { SimHost } from '../host.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 
 const SITE_PEERS = 5
-/** Of the sites; the first one has the first leader. */
+/** The share of the sites on the west side of the backbone. They include the first site, which has the first leader. */
 const WEST = 0.6
-/** Until voters are chosen, and most of what peers have to tell after a start is told. */
+/** The time until voters are chosen, and peers have sent most of what they publish after a start. */
 const SETTLED_MS = 15_000
 const IDLE_MS = 10_000
-/** Between looks at all hosts. */
+/** The interval between two checks of all hosts. */
 const LOOK_MS = 1_000
 
 export const scale: Scenario = {
@@ -81,7 +81,10 @@ export const scale: Scenario = {
   },
 }
 
-/** Peers of which a host has never heard are none that it reaches. */
+/**
+ * Returns whether every host in `from` regards every host in `to` as unreachable. A peer of which a host has never
+ * heard counts as unreachable.
+ */
 const doNotReach = (from: readonly SimHost[], to: readonly SimHost[]): boolean =>
   from.every(({ node }) =>
     to.every(({ terms }) => node?.context.observation.liveness.reachability(terms.id).reachable === false),

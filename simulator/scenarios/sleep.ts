@@ -1,6 +1,7 @@
 /**
- * Operators put hosts to sleep and wake them, while leaders die, the site loses power, and links are cut. A host that is off has no guest
- * and no vote. After the faults the site has a leader without them, every job has ended, and every host can be woken.
+ * Operators put hosts to sleep and wake them, while leaders die, the site loses power, and links are cut. A host that
+ * is off has no guest and no vote. After the faults the site has a leader without the sleeping hosts, every job has
+ * ended, and every host can be woken.
  */
 import { openJobs } from '../../node/state/sleep.ts'
 import { Cluster } from '../cluster.ts'
@@ -11,7 +12,7 @@ import { type Scenario, Violation } from '../scenario.ts'
 
 const VMS = 6
 const SITE = 'site0'
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = { images: 4_000, vms: 8_000, orders: 30_000, faultsEnd: 330_000, wakeAll: 520_000 }
 const ORDER_MS = 30_000
 const STATES = ['leaving', 'stopping', 'asleep', 'waking'] as const
@@ -49,7 +50,7 @@ export const sleep: Scenario = {
         later(() => leader?.start())
       },
       'power cut'() {
-        // Some firmware starts a host that was off.
+        // Some firmware starts a host that was off when power returns, so some sleeping hosts start too.
         for (const host of hosts.filter(({ power }) => !power.isOff || dice.chance(0.3))) {
           host.cutPower()
           later(() => (host.power.isOff ? host.power.pressButton() : host.start()))

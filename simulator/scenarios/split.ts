@@ -4,10 +4,9 @@
  *
  *   commands ──a move in progress──▶ cut ──▶ intervention ──▶ commands on both sides ──▶ healed ──▶ clean-up
  *
- * After every event no VM runs twice, unless a log says that an operator forced it, no two VMs of a site share a
- * name, and no create or move has broken a hard `apart`.
- * At the end no acknowledged command is lost, every VM can be reached, and each runs that should. One seed in
- * sixteen stays cut for longer than reservations last.
+ * After every event no VM runs twice, unless a log says that an operator forced it, no two VMs of a site share a name,
+ * and no create or move has broken a hard `apart`. At the end no acknowledged command is lost, every VM can be reached,
+ * and every VM that should run does. One seed in sixteen stays cut for longer than reservations last.
  */
 import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Acknowledged } from '../checkers/acknowledged.ts'
@@ -25,16 +24,19 @@ import type { Stage } from './split/stage.ts'
 import type { World } from '../world.ts'
 
 const FOUNDERS = 3
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = { images: 5_000, typing: 8_000, cut: 20_000 }
-/** Between two commands. */
+/** The time between two commands of the operators. */
 const TYPED_MS = { least: 50, range: 700 }
-/** From the cut to the intervention, from there to the healing, and from there to the clean-up. */
+/**
+ * The operators intervene `CUT_MS` after the cut. The network heals `APART_MS` later, and the clean-up starts after
+ * another `AFTER_MS`.
+ */
 const CUT_MS = { least: 500, range: 9_000 }
 const APART_MS = { least: 4_000, range: 20_000 }
 const AFTER_MS = { least: 2_000, range: 8_000 }
 const LONG_EVERY = 16
-/** A site gives reserved room to other VMs after ten minutes. */
+/** A time that outlasts a reservation. A site gives reserved capacity to other VMs after ten minutes. */
 const RESERVATION_MS = 10 * 60_000 + 30_000
 
 export const split: Scenario = {
@@ -59,7 +61,10 @@ export const split: Scenario = {
   run: (world, peers, moment) => runSplit(world, peers, moment),
 }
 
-/** The cards of all VMs, and what else is typed with each command. */
+/**
+ * Additions for variants of this scenario: the NICs of all VMs, and a function that issues more commands after each
+ * regular command.
+ */
 type Extras = Pick<Desk, 'nics'> & { readonly type?: (stage: Stage) => void }
 
 export function runSplit(
@@ -120,7 +125,7 @@ function* cutAndHeal(stage: Stage): Routine {
   if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
   yield* sleep(dice.within(CUT_MS))
   const intervene = plot.intervention()
-  // A peer that is being removed needs no intervention, and one with an intervention is not removed afterwards.
+  // A peer that is being removed needs no intervention, and a peer with an intervention is not removed afterwards.
   const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
   const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
   if (sides.apart.length > 0 && sides.rest.length > 0) intervene?.(stage, sides)

@@ -11,11 +11,11 @@ import { cutPower, kill } from './faults.ts'
 
 type Terms = {
   readonly fromMs: number
-  /** No faults after this time. */
+  /** The time after which there are no faults. */
   readonly untilMs: number
 }
 
-/** How long a voter is away, ms: longer than an election, and short enough that it is back before the next strike. */
+/** How long a struck voter is away: longer than an election, and short enough that it is back before the next strike. */
 const AWAY_MS = { least: 1_500, range: 2_500 }
 const EVERY_MS = { least: 2_500, range: 2_500 }
 /** How long a strike waits for a move in progress. */
@@ -23,14 +23,14 @@ const WAIT_MS = 1_000
 const POLL_MS = 10
 
 type Struck = { readonly cluster: Cluster; readonly leader: SimHost; readonly voters: readonly SimHost[] }
-/** @returns Its repairs. */
+/** A function that causes a fault, and returns the functions that repair it. */
 type Strike = (struck: Struck) => (() => void)[]
 
-/** By the name of their moments. */
+/** The faults that strike a leader, keyed by the name of the moment that the scenario records for each. */
 const STRIKES = {
   'leader killed': ({ leader }) => [kill(leader)],
   'leader without power': ({ leader }) => [cutPower(leader)],
-  // As when a fuse or a whole region fails: only what is on disks survives.
+  // This models a blown fuse or a regional outage: only data on disk survives.
   'all voters without power at once': ({ voters }) => voters.map(cutPower),
   'leader cut off from the voters': ({ cluster, leader, voters }) => [cluster.cutOff(leader, voters)],
 } satisfies Record<string, Strike>
@@ -46,7 +46,7 @@ export const STRIKE_MOMENTS: readonly string[] = [
   'another voter leads the site',
 ]
 
-/** VMs that are created in the voters' site meanwhile, and VMs that are deleted. */
+/** The numbers of VMs that are created in the voters' site, and that are deleted, during the strikes. */
 const VMS = 4
 const DELETED = 3
 
@@ -69,7 +69,7 @@ export function strikeLeaders(
   }
   for (let n = 0; n < VMS; n++)
     world.after(fromMs + dice.below(last - fromMs), () => operators.createVm(`voters-${n}`, site))
-  // Also VMs that move now: a move in progress must not bring a deleted VM back.
+  // VMs are deleted even while they move, because a move in progress must not bring a deleted VM back.
   for (let n = 0; n < DELETED; n++)
     world.after(fromMs + dice.below(last - fromMs), () =>
       operators.deleteVm(`vm-${n}`, () => moment('VM deleted meanwhile')),
@@ -86,13 +86,17 @@ export function strikeLeaders(
       if (strike(group, awayMs) && isBusy) moment('leader struck with a hand-over in the log')
       return
     }
-    // The request is then on its way to the leader, in its log, or on its way to the other voters.
+    // The strike follows this request closely, so it finds the request on its way to the leader, in the leader's log,
+    // or on its way to the other voters.
     operators.toggleVm(site)
     yield* sleep(dice.below(60))
     if (strike(group, awayMs)) moment('leader struck while VMs are created and changed')
   }
 
-  /** @returns False when there is no leader, because the last strike is not over. */
+  /**
+   * Strikes the group's leader with a random fault. Returns false if there is no leader because the previous strike is
+   * not over.
+   */
   const strike = (group: GroupName, awayMs: number): boolean => {
     const leader = cluster.leader(group)
     if (leader === undefined) return false

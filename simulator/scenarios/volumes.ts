@@ -1,6 +1,7 @@
 /**
- * Operators hand volumes from VM to VM, delete and move the holders, drain hosts and prune images, while peers are killed or lose power
- * and sites are cut off. At the end every volume gets a guest, which must find all that was written (checkers/volumes.ts).
+ * Operators hand volumes from VM to VM, delete and move the VMs that hold them, drain hosts and prune images, while
+ * peers are killed or lose power and sites are cut off. At the end every volume gets a guest, which must find all that
+ * was written (checkers/volumes.ts).
  */
 import { slotted } from '../../node/vm/disk-slots.ts'
 import { digestOf } from '../../node/vm/spec-digest.ts'
@@ -13,9 +14,9 @@ import type { Scenario } from '../scenario.ts'
 import { FAULTS } from './faults.ts'
 
 const VMS = ['web', 'db', 'mail']
-/** Only the last is ever deleted, so a loss of another one always counts. */
+/** Only the last volume is ever deleted, so the loss of any other volume is always a violation. */
 const VOLUMES = ['data', 'logs', 'spool', 'scratch']
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = {
   images: 6_000,
   commands: 12_000,
@@ -48,7 +49,7 @@ const COMMANDS: readonly ((desk: Desk, name: string, volume: string) => void)[] 
       )
     }),
   (desk, name) => askAny(desk, desk.dice.chance(0.7) ? 'vm.restart' : 'vm.stop', { name, kill: true }),
-  // A simulated move with memory carries the count of its guest, and no late write to a disk.
+  // The moves are cold, because a simulated live move carries the guest's counter but not its late writes to a disk.
   (desk, name) => askAny(desk, 'vm.move', { name, to: anyHost(desk), mode: 'cold' }),
   (desk) => askAny(desk, 'image.prune', { force: true }),
   (desk) => askAny(desk, 'peer.drain', { name: anyHost(desk), undo: desk.dice.chance(0.7) }),

@@ -1,4 +1,4 @@
-/** What must hold whatever happens, and whether it did in this run. */
+/** Reports whether the safety invariants held in a study's run. */
 import type { Violation } from '../scenario.ts'
 import type { StudyResult } from './result.ts'
 import type { Scene } from './scene.ts'
@@ -11,7 +11,7 @@ const GUESTS = [
   { rule: 'counting', name: 'No VM loses what it had written to its disk' },
 ]
 
-/** Of a question that simulates no whole peers. */
+/** Returns the checks as "not checked", for a question that does not simulate complete peers. */
 export const unchecked = (why: string): Check[] =>
   GUESTS.map(({ name }) => ({
     name,
@@ -19,7 +19,7 @@ export const unchecked = (why: string): Check[] =>
     why,
   }))
 
-/** @param violation what ended the run early */
+/** Returns the outcome of each check. `violation` is the violation that ended the run early, if any. */
 export function checksOf(scene: Scene, violation: Violation | undefined): Check[] {
   const created = scene.vms.filter(({ id }) => id !== undefined)
   const without = 'the network has no VMs'

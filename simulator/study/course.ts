@@ -1,11 +1,11 @@
-/** Follows a mesh through trouble: when each of several things is as it should be, and stays so. */
+/** Follows a mesh through a fault, and measures when each of several conditions becomes true and stays true. */
 import type { MeasureKey } from './measures.ts'
 import type { Notes } from './notes.ts'
 import type { Scene } from './scene.ts'
 import { meshLeader, seesAllGone, sitesWithoutLeader, trouble, vmsDown } from './watch.ts'
 
 const STEP_MS = 100
-/** What holds this long is taken to last. */
+/** A condition that holds for this long is considered stable. */
 const CALM_MS = 2_000
 
 type Condition = (scene: Scene) => boolean
@@ -16,12 +16,13 @@ export const vmsRun: Condition = (scene) => vmsDown(scene).length === 0
 export const showsAllGone: Condition = seesAllGone
 export const isWell: Condition = (scene) => trouble(scene) === ''
 
-/** Costly to see, and a matter of seconds. */
+/** The conditions that are checked less often, because they are costly to evaluate and take seconds to change. */
 const RARE: ReadonlySet<Condition> = new Set([isWell, showsAllGone])
 const RARELY = 5
 
 /**
- * Runs until all conditions have held for a while, and at least for `minMs`. Notes for each when it began to hold for good.
+ * Runs the simulation until all conditions are stable, for at least `minMs` and at most `maxMs`. Records for each
+ * condition the time from which it held without interruption.
  */
 export function follow(
   scene: Scene,
@@ -50,7 +51,10 @@ export function follow(
   for (const key of Object.keys(conditions) as MeasureKey[]) notes.time(key, since.get(key))
 }
 
-/** Runs until `isOver`. @returns how long that took, and the longest time in which the condition did not hold */
+/**
+ * Runs the simulation until `isOver` returns true. Returns how long that took (`undefined` after `maxMs`), and the
+ * longest period in which `holds` was false.
+ */
 export function longestWithout(
   scene: Scene,
   holds: Condition,

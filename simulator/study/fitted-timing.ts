@@ -1,6 +1,7 @@
 /**
- * A new group has slow heartbeats and long timeouts, and takes minutes to fit them to its links (protocols/raft/timing.ts). Operators
- * ask about a mesh that has run for longer. So the same core gets those minutes' round trips at once, and the leader proposes the result.
+ * Gives Raft groups the timing of a mesh that has run for a long time, which is what operators ask about. A new group
+ * has slow heartbeats and long timeouts, and takes minutes to fit them to its links (protocols/raft/timing.ts). Here
+ * the same algorithm gets those minutes' round trips at once, and the leader proposes the result.
  */
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Timing } from '../../protocols/raft/envelope.ts'
@@ -9,14 +10,14 @@ import { DEFAULT_TIMING, newMeasuring, step } from '../../protocols/raft/timing.
 import type { Cluster, GroupName } from '../cluster.ts'
 import type { Links, Port } from '../links.ts'
 
-/** Round trips of each link before a look. */
+/** The number of round trips that are sampled on each link before each evaluation of the timing. */
 const SAMPLES = 512
-/** Between two looks; longer than the core ever rests. */
+/** The simulated time between two evaluations of the timing. It exceeds the algorithm's longest pause between changes. */
 const LOOK_MS = 7_200_000
-/** Each halves the timeout at most. */
+/** The most evaluations of the timing. Several are needed, because each can at most halve the timeout. */
 const LOOKS_MAX = 8
 
-/** For the mesh's group, or for those of all sites. */
+/** Proposes fitted heartbeats and timeouts to the mesh's group, or to the groups of all sites. */
 export function fitTiming({ hosts, network }: Cluster, name: GroupName): void {
   for (const { node, peer } of hosts) {
     const group = node?.context.agreement[name]

@@ -1,7 +1,15 @@
-/** Which line is the backbone of a network: the one that is named, or the one whose failure separates most sites. */
+/**
+ * Chooses the backbone of a network: the shared line that the operator names, or the line whose failure separates the
+ * most sites.
+ */
 import type { MeshPlan, SharedLine } from '../plan/mesh-plan.ts'
 
-/** @param named a line, an area or a site; undefined: the line that separates most */
+/**
+ * Returns the shared line that counts as the backbone.
+ *
+ * @param named The name of a line, an area or a site. If it is `undefined`, the line that separates the most sites is
+ * chosen.
+ */
 export function backboneOf(plan: MeshPlan, named: string | undefined): SharedLine | undefined {
   if (named === undefined)
     return mostSeparating(plan, plan.lines) ?? mostSeparating(plan, areasOf(plan)) ?? byDistance(plan)
@@ -15,7 +23,7 @@ function mostSeparating(plan: MeshPlan, lines: readonly SharedLine[]): SharedLin
   return lines.toSorted((a, b) => parted(plan, b) - parted(plan, a)).find((line) => parted(plan, line) > 0)
 }
 
-/** Pairs of sites on both sides of the line. */
+/** Returns the number of pairs of sites that a failure of the line separates. */
 const parted = ({ sites }: MeshPlan, { sites: inside }: SharedLine): number =>
   inside.length * (sites.length - inside.length)
 
@@ -28,7 +36,10 @@ function areasOf({ sites }: MeshPlan): SharedLine[] {
   }))
 }
 
-/** A plan without lines and areas: what connects the sites around the two that are farthest apart. */
+/**
+ * Makes up a backbone for a plan without lines and areas. It finds the two sites that are farthest apart, and puts
+ * every other site on the side of the nearer of the two.
+ */
 function byDistance({ sites, roundTripMs }: MeshPlan): SharedLine | undefined {
   const ms = (a: number, b: number): number => roundTripMs[a]?.[b] ?? 0
   let [west, east] = [0, 1]

@@ -1,6 +1,6 @@
 /**
- * Answers one command of `godwit sim`. node/cli/commands/sim.ts starts it as a process of its own, and prints what it sends:
- * nothing in node/ may import the simulator.
+ * Runs one command of `godwit sim`. node/cli/commands/sim.ts starts this file as a child process and prints its
+ * messages, because nothing in node/ may import the simulator.
  */
 import { availableParallelism } from 'node:os'
 import { exit } from '../../protocols/exit.ts'
@@ -19,9 +19,9 @@ import { RUNS } from './question.ts'
 import { QUESTIONS } from './questions.ts'
 import type { StudyResult } from './result.ts'
 
-/** Sites of a network that is not described. */
+/** The default number of sites, each with one peer, when no file describes the network. */
 const PEERS = 16
-/** A thousand sites take minutes for each seed. */
+/** The limit of `--peers`. A thousand sites already take minutes for each seed. */
 const PEERS_MAX = 1_000
 
 const send = (answer: SimAnswer): void => void process.send?.(answer)
@@ -92,7 +92,7 @@ async function run(order: Extract<SimOrder, { command: 'run' }>, progress: Progr
     target,
     plan,
   }
-  // It loads the whole simulator.
+  // This import is lazy because it loads the whole simulator.
   const { runSeeds } = await import('./run-seeds.ts')
   const result: StudyResult | undefined = await runSeeds(question, job, files, progress)
   if (result === undefined) return INTERRUPTED
@@ -102,7 +102,7 @@ async function run(order: Extract<SimOrder, { command: 'run' }>, progress: Progr
   return result.checks.some(({ state }) => state === 'failed') ? 1 : 0
 }
 
-/** A network for a first look: sites with a peer and a VM each, in two regions that a backbone connects. */
+/** Generates a sample network: sites with one peer and one VM each, in two regions that a backbone connects. */
 function made(peers = PEERS): Pick<ReadPlan, 'files' | 'plan'> {
   if (peers < 2 || peers > PEERS_MAX) throw usage(`--peers ${peers}: write a number from 2 to ${PEERS_MAX}`)
   const east = Math.max(1, Math.floor(peers * 0.4))
@@ -125,7 +125,7 @@ const INTERRUPTED = 130
 const usage = (why: string, next?: string): GodwitError =>
   new GodwitError({ code: 'USAGE', why, ...(next !== undefined && { next }) })
 
-// Ctrl-C reaches this process as well. The command decides what it means, and sends it.
+// Ctrl-C also reaches this process, which ignores it. The parent command decides what Ctrl-C means, and sends `stop`.
 process.on('SIGINT', () => {})
 process.once('disconnect', () => exit(0))
 const stopped = new AbortController()
@@ -140,7 +140,7 @@ process.on('message', (message: SimOrder | 'stop') => {
     .then(
       (exit) => {
         send({ kind: 'end', exit })
-        // What was sent before the end is delivered first.
+        // Messages that were sent before the disconnect are still delivered.
         process.disconnect()
       },
       () => {},

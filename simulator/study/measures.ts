@@ -1,10 +1,10 @@
-/** What the questions measure. Keys are never renamed: programs read them. */
+/** Defines the figures that the questions of `godwit sim` measure. Never rename a key, because programs read them. */
 import { type Purpose, PURPOSE_ROWS, PURPOSES } from '../../protocols/traffic.ts'
 import type { Measure } from './result.ts'
 
 type Row = Omit<Measure, 'key' | 'values'>
 
-/** The parts of `monthMB`. */
+/** Returns the key of the measure for one purpose's part of the monthly traffic, `monthMB`. */
 export const monthKeyOf = (purpose: Purpose) => `${purpose}MonthMB` as const
 const MONTH_PARTS = Object.fromEntries(
   PURPOSES.map((purpose) => [

@@ -1,9 +1,12 @@
-/** What a question notes while one seed runs: figures, moments in time, and sentences for the reader. */
+/** Collects a question's results while one seed runs: figures, a timeline, and findings for the reader. */
 import type { MeasureKey } from './measures.ts'
 import type { StudyResult } from './result.ts'
 import type { World } from '../world.ts'
 
-/** Seeds whose findings have the same `key` agree, although details in the text may differ. */
+/**
+ * A conclusion for the reader. Findings of different seeds count as the same if they have the same `key`, although
+ * details in the text may differ.
+ */
 export type Finding = { readonly key: string; readonly text: string }
 
 export class Notes {
@@ -19,7 +22,7 @@ export class Notes {
     this.#startMs = world.nowMs
   }
 
-  /** @param ms undefined: it did not happen. */
+  /** Records a duration, converted to seconds. `ms` is `undefined` if the awaited event did not happen. */
   time(key: MeasureKey, ms: number | undefined): void {
     this.measures[key] = ms === undefined ? null : Math.round(ms / 10) / 100
   }

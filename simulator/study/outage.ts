@@ -1,4 +1,7 @@
-/** Hosts without power for a while: what the rest does meanwhile, and how long all takes to be well again. */
+/**
+ * Cuts the power of some hosts for a while. Measures what the rest of the mesh does meanwhile, and how long the mesh
+ * takes to be healthy again.
+ */
 import { counted, several } from '../plan/faults.ts'
 import { follow, hasLeader, isWell, showsAllGone, sitesHaveLeaders, vmsRun } from './course.ts'
 import type { MeasureKey } from './measures.ts'

@@ -1,43 +1,46 @@
-/** A question of an operator, and what one seed answers. */
+/** Defines a question that an operator can ask `godwit sim`, and how one seed answers it. */
 import type { MeshPlan } from '../plan/mesh-plan.ts'
 import type { MeasureKey } from './measures.ts'
 import type { Notes } from './notes.ts'
 import type { Scene } from './scene.ts'
 
-/** Enough for a median, and to see what is rare but not very rare. */
+/** The default number of runs. It is enough for a median, and to see rare but not very rare outcomes. */
 export const RUNS = 20
-/** Of questions whose runs take minutes of virtual time. */
+/** The number of runs for questions that take minutes of virtual time. */
 export const LONG_RUNS = 4
 
 export type Question = Asked & {
   readonly name: string
   readonly title: string
-  /** What is done to the mesh, and what is measured, in a sentence or two. */
+  /** A description in one or two sentences of what is done to the mesh, and what is measured. */
   readonly about: string
-  /** What `--target` may name. */
+  /** A description of the values that `--target` accepts. */
   readonly target?: string
-  /** Runs, unless the operator says how many; without it RUNS. */
+  /** The number of runs if the operator gives none. It defaults to `RUNS`. */
   readonly runs?: number
   /** Whether sites may have to elect a leader among their remaining peers. */
   readonly stopsLeadersOfSites?: true
-  /** What matters most first. */
+  /** The figures that the question measures, the most important first. */
   readonly measures: readonly MeasureKey[]
-  /** Refuses a plan or a target before anything is simulated. @returns why */
+  /**
+   * Returns why the plan or target does not suit the question, or `undefined` if it does. It is called before anything
+   * is simulated.
+   */
   refuses?(plan: MeshPlan, target: string | undefined): string | undefined
 }
 
-/** Those of protected VMs are left out for a network that has none. */
+/** Returns the question's measures. Measures of protected VMs are left out if the network has no such VMs. */
 export const measuresOf = ({ measures }: Question, { vms }: MeshPlan): MeasureKey[] =>
   measures.filter((key) => !key.startsWith('protected') || vms.some(({ protect }) => protect !== undefined))
 
 type Asked =
   | {
-      /** Of a mesh that has formed. */
+      /** Answers the question on a simulated mesh that has already formed. */
       run(scene: Scene, notes: Notes, target: string | undefined): void
     }
   | {
-      /** Why the invariants of guests are not checked. */
+      /** The reason why the invariants of guests are not checked for this question. */
       readonly leavesOut: string
-      /** Without whole peers. @returns The virtual seconds that it took. */
+      /** Answers the question without simulating complete peers. Returns the virtual seconds that were simulated. */
       simulate(plan: MeshPlan, seed: number, notes: Notes, target: string | undefined): number
     }

@@ -1,6 +1,7 @@
 /**
- * What becomes of the protected VMs of hosts that lose power: how long each is down, and what it loses. An armed VM comes back by itself.
- * For the others an operator types the commands as soon as they are accepted.
+ * Measures how long each protected VM is down after its host loses power, and how many writes it loses. An armed VM
+ * comes back by itself. For the other VMs a simulated operator runs the recovery commands as soon as the mesh accepts
+ * them.
  */
 import type { FailoverPlan } from '../../node/rpc/operations/failover.ts'
 import { captureMsOf, DEFAULT_RPO } from '../../node/vm/protection.ts'
@@ -15,12 +16,12 @@ import { ruleOf, type Scene, type SceneVm } from './scene.ts'
 type Case = {
   readonly vm: SceneVm
   readonly id: string
-  /** When the power failed. */
+  /** The guest's counter when the power failed, from which the lost writes are calculated. */
   readonly count: number
   readonly isArmed: boolean
-  /** What the operator has typed for it. */
+  /** The command that the operator ran to bring the VM back, or empty if there was none. */
   command: string
-  /** Why it cannot come back. */
+  /** The reason why the VM cannot come back, or empty if none is known. */
   why: string
   back?: { readonly host: string; readonly afterMs: number; readonly lostMs: number }
 }
@@ -28,9 +29,12 @@ type Case = {
 const LOOK_MS = 50
 const TYPE_MS = 2_000
 const RESCUE_MS_MAX = 180_000
-/** Of the wait for a random moment between two points. A longer one makes an answer take minutes. */
+/**
+ * The longest wait for a random moment between two recovery points. With a longer wait the simulation would take
+ * minutes.
+ */
 const PHASE_MS_MAX = 120_000
-/** More VMs are summed up. */
+/** The most VMs that get a finding each. If there are more, VMs with the same outcome share a finding. */
 const FINDINGS_MAX = 6
 
 const guestsOn = (hosts: readonly SimHost[]): RunningGuest[] =>
@@ -38,7 +42,7 @@ const guestsOn = (hosts: readonly SimHost[]): RunningGuest[] =>
 const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
 const nameOf = ({ vm: { plan } }: Case): string => `${plan.site}/${plan.name}`
 
-/** 0 for a VM that has a synchronous copy alone. */
+/** Returns the interval between the VM's recovery points, or 0 if the VM has only a synchronous copy. */
 function pointsApartMs(vm: SceneVm['plan']): number {
   const { remoteRpo, replicas = [], rpo } = ruleOf(vm) ?? {}
   return captureMsOf({ replicas, rpo: (rpo === '0' ? remoteRpo : rpo) ?? DEFAULT_RPO }) ?? 0
@@ -72,7 +76,7 @@ export class Rescue {
     })
   }
 
-  /** Once the power has failed. */
+  /** Starts the operator's recovery commands and watches for the VMs to return. Call it once the power has failed. */
   begin(): void {
     const { cluster } = this.#scene
     const site = this.#lost[0]?.terms.site ?? ''
@@ -83,7 +87,7 @@ export class Rescue {
     this.#look()
   }
 
-  /** Runs until all are back that can come back, and notes the answer. */
+  /** Runs the simulation until every VM that can come back is running, and records the results. */
   finish(): void {
     const notes = this.#notes
     this.#scene.until(
@@ -160,7 +164,7 @@ export class Rescue {
     })
   }
 
-  /** At the first site that has replicas of its VMs. */
+  /** Recovers the lost site at the first other site that has replicas of its VMs. */
   #recoverSite(site: string): void {
     const { cluster, forced } = this.#scene
     const holderOf = ({ vm }: Case): string | undefined =>

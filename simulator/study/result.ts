@@ -2,11 +2,11 @@
 
 export type StudyResult = {
   readonly format: 1
-  /** Such as 'backbone-cut'. */
+  /** The name of the question, such as 'backbone-cut'. */
   readonly question: string
-  /** Such as 'What happens when the backbone fails?' */
+  /** The question in words, such as 'What happens when the backbone fails?' */
   readonly title: string
-  /** The line, site or image that the question is about, where it was named. */
+  /** The line, site or image that the question is about, if the operator named one. */
   readonly target?: string
   readonly version: string
   readonly commit: string
@@ -14,18 +14,21 @@ export type StudyResult = {
   readonly files: readonly { readonly name: string; readonly text: string }[]
   readonly network: { readonly sites: number; readonly peers: number; readonly vms: number }
   readonly firstSeed: number
-  /** Finished seeds. `wanted` is more when the run was ended early. */
+  /** The number of seeds that finished. It is less than `wanted` if the run was ended early. */
   readonly seeds: number
   readonly wanted: number
   readonly virtualSeconds: number
   readonly cpuSeconds: number
-  /** What matters most first. */
+  /** The measured figures, the most important first. */
   readonly measures: readonly Measure[]
-  /** Sentences for the reader, such as who keeps the majority and why; with how many seeds agree. */
+  /**
+   * Conclusions for the reader, such as which side keeps the majority and why, each with the number of seeds that
+   * agree.
+   */
   readonly findings: readonly { readonly text: string; readonly seeds: number }[]
-  /** What was checked, and what was not, and why. A run without its checks has not `held`. */
+  /** The outcome of each invariant check, with its reason. A check that was not made is never reported as `held`. */
   readonly checks: readonly Check[]
-  /** The seed whose first measure is the median. `moments` and `series` are its own. */
+  /** The seed whose first measure is the median. `moments` and `series` come from this seed. */
   readonly shownSeed: number
   readonly moments: readonly { readonly atS: number; readonly text: string }[]
   readonly series: readonly Series[]
@@ -38,13 +41,13 @@ type Check = {
 }
 
 export type Measure = {
-  /** Never renamed: programs read it. */
+  /** The identifier of the measure. Never rename a key, because programs read it. */
   readonly key: string
-  /** Such as 'until the mesh has a leader'. */
+  /** The description in reports, such as 'until the mesh has a leader'. */
   readonly label: string
   readonly unit: 's' | 'kbit/s' | 'MB' | '%' | ''
   readonly better: 'less' | 'more' | 'neither'
-  /** One for each seed. null: it did not happen before the end of the run. */
+  /** One value for each seed. `null` means that the awaited event did not happen before the end of the run. */
   readonly values: readonly (number | null)[]
 }
 
@@ -57,13 +60,16 @@ type Series = {
   readonly values: readonly (number | null)[]
 }
 
-/** The value of the middle seed; of two, the worse. null: it did not happen in that seed. */
+/**
+ * Returns the median over the seeds, taking the worse of two middle values. `null` means that the awaited event did not
+ * happen in that seed.
+ */
 export const medianOf = (measure: Measure): number | null =>
   worstLast(measure)[Math.floor(measure.values.length / 2)] ?? null
 
 export const worstOf = (measure: Measure): number | null => worstLast(measure).at(-1) ?? null
 
-/** What did not happen is worse than every number. */
+/** Returns the values from best to worst. `null`, an event that did not happen, is worse than every number. */
 function worstLast({ better, values }: Measure): (number | null)[] {
   const sign = better === 'more' ? -1 : 1
   return values.toSorted((a, b) => (a === null ? 1 : b === null ? -1 : sign * (a - b)))

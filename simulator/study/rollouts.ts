@@ -1,4 +1,7 @@
-/** Rollouts of a fleet with a VM at every site of a scene, and what is measured of them. A time is undefined if it did not happen. */
+/**
+ * Runs and measures rollouts of a fleet that has a VM at every simulated site. A returned duration is `undefined` if
+ * the awaited event did not happen.
+ */
 import type { Revision } from '../../node/features/fleets/rules/revision.ts'
 import { type Release, reportAt, runsBroken, SimFleet } from '../fleet.ts'
 import type { SimHost } from '../host.ts'
@@ -9,7 +12,7 @@ const UPDATE = { waves: ['2%', '10%', '50%', '100%'], deadline: '5s', bake: '2s'
 const WAIT_MS_MAX = 300_000
 /** If no other peer can take over, the leader returns after this time. */
 const LEADER_AWAY_MS = 90_000
-/** Shorter than a verdict takes to reach the leader. */
+/** The interval of polling for a site's verdict on a revision. It is shorter than the verdict takes to reach the leader. */
 const VERDICT_STEP_MS = 20
 
 export class Rollouts {
@@ -19,14 +22,18 @@ export class Rollouts {
   readonly #sites: readonly string[]
   #newest: Revision | undefined
 
-  /** The operator types at the first site. @param absent Further rows of the table, whose sites have no peers. */
+  /**
+   * Sets up a fleet whose operator issues commands at the first site.
+   *
+   * @param absent Further sites in the fleet's table, which have no peers.
+   */
   constructor(scene: Scene, absent: readonly string[] = []) {
     this.#scene = scene
     this.#fleet = new SimFleet(scene.cluster, scene.cluster.hosts[0] as SimHost)
     this.#sites = [...scene.plan.sites.map(({ name }) => name), ...absent]
   }
 
-  /** Sites without a voter first, so that the others keep a majority. */
+  /** Cuts off a tenth of the sites. Sites without a voter are chosen first, so that the remaining sites keep a majority. */
   cutOffTenth(): void {
     const { cluster, plan, world } = this.#scene
     const [leader, dice] = [cluster.leader('mesh'), world.random('away')]
@@ -52,14 +59,20 @@ export class Rollouts {
     this.#until(() => this.#newest !== undefined)
   }
 
-  /** Until the newest revision is stable, and every site that is reached and has room runs it. */
+  /**
+   * Waits until the newest revision is stable, and runs at every reachable site that has capacity for it. Returns the
+   * time taken.
+   */
   finish(): number | undefined {
     const isDone = (host: SimHost): boolean =>
       this.#reports(host, 'current') || this.#reports(host, 'blocked')
     return this.#until(() => this.#end() === 'stable' && this.#reached().every(isDone))
   }
 
-  /** @returns The sites beyond the first wave that have run it, and the time until it was withdrawn and no site ran it. */
+  /**
+   * Publishes a broken revision. Returns how many sites beyond the first wave ran it, and the time until it was
+   * withdrawn and no site ran it.
+   */
   publishBroken(): { readonly sites: number; readonly ms: number | undefined } {
     const beyond = new Set<string>()
     this.publish({ isBroken: true })
@@ -70,7 +83,10 @@ export class Rollouts {
     return { sites: beyond.size, ms }
   }
 
-  /** The mesh's leader loses power when the only pilot has its verdict in its own log. @returns The time until the next wave is open. */
+  /**
+   * Publishes a revision with a single pilot site, and cuts the power of the mesh's leader as soon as the pilot's
+   * verdict is in the pilot's own log. Returns the time until the next wave opens.
+   */
   publishAndKillLeader(): number | undefined {
     const scene = this.#scene
     const leading = meshLeader(scene)?.terms.site
@@ -89,7 +105,10 @@ export class Rollouts {
     return ms
   }
 
-  /** @returns The time until the last of the sites that were cut off has the newest revision as its target, and so fetches its image. */
+  /**
+   * Reconnects the sites that were cut off. Returns the time until the last of them has the newest revision as its
+   * target, and so fetches its image.
+   */
   reconnect(): number | undefined {
     const { cluster } = this.#scene
     const hosts = this.away.flatMap((site) => cluster.hostsOf(site))

@@ -1,4 +1,4 @@
-/** Runs the seeds of a question on threads, tells how far they are, and can be ended early. */
+/** Runs the seeds of a question on threads, and reports the progress. The run can be ended early. */
 import { performance } from 'node:perf_hooks'
 import { commit } from '../../node/base/commit.ts'
 import { Thread } from '../batch.ts'
@@ -9,14 +9,14 @@ import { type SeedAnswer, STUDY, type StudyJob } from './seed.ts'
 import { resultOf } from './study.ts'
 
 export type Progress = {
-  /** Ends the run: what has finished is the result. */
+  /** A signal that ends the run early. The result then consists of the seeds that have finished. */
   readonly stopped: AbortSignal
   readonly note: (text: string) => void
 }
 
 const PROGRESS_MS = 5_000
 
-/** @returns undefined when it was ended before any seed had finished. */
+/** Runs the seeds and returns the combined result, or `undefined` if the run was ended before any seed had finished. */
 export async function runSeeds(
   question: Question,
   job: StudyJob,
@@ -40,7 +40,7 @@ export async function runSeeds(
     try {
       while (next < firstSeed + seeds && !stopped.aborted) finished.push(await thread.run(STUDY, job, next++))
     } catch (error) {
-      // A thread that is ended in the middle of a seed answers nothing.
+      // Ending a thread in the middle of a seed causes an error, which is expected after a stop.
       if (!stopped.aborted) throw error
     } finally {
       stopped.removeEventListener('abort', stop)

@@ -1,7 +1,7 @@
 /**
- * A network that an operator described, as a simulated mesh: whole peers at its sites, its latencies, rates and losses,
- * and its VMs. `form` brings it to the state in which operators leave a mesh: the peers, which have joined before, are up, the
- * VMs run, the voters are chosen, and their timeouts fit the links.
+ * Builds a simulated mesh from a network that an operator described: complete peers at its sites, its latencies, rates
+ * and losses, and its VMs. `form` brings it to the state in which operators leave a mesh: the peers, which have joined
+ * before, are up, the VMs run, the voters are chosen, and their timeouts fit the links.
  */
 import type { Protection } from '../../node/vm/spec-protection.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -16,19 +16,28 @@ import { fitTiming } from './fitted-timing.ts'
 import { MEETING_MS, REST_AFTER_MS, WATCH_MS } from '../../protocols/limits.ts'
 
 const RETRY_MS = 250
-/** Longer than the beats of the peers: heartbeats, probes, and looks at the voters. */
+/**
+ * The range of the random time that is added to a pause. It exceeds the periods of the peers' heartbeats, probes and
+ * checks of the voters.
+ */
 const REST_MS_MORE = 2_000
-/** The leader gives votes once it has seen the peers for some seconds, and then one at a time. */
+/**
+ * The voters count as settled once they have stayed the same for `unchanged`. The leader promotes peers only after it
+ * has seen them for some seconds, and one at a time.
+ */
 const SETTLE_MS = { unchanged: 3_000, max: 60_000 }
-/** Until all voters have the timing that the leader has proposed, also over a satellite. */
+/** The time for all voters to receive the timing that the leader has proposed, even over a satellite link. */
 const FITTED_MS = 2_000
 /** A VM whose creation was refused this often does not fit. */
 const ATTEMPTS_MAX = 20
 
-/** For the first replica over a slow line, and for a witness to get its vote. */
+/**
+ * The longest wait for VMs to become protected. It allows for the first replica over a slow link, and for a witness to
+ * get its vote.
+ */
 const PROTECTED_MS_MAX = 90_000
 
-/** As a spec has it. */
+/** Converts the protection of a planned VM to the `protect` field of a VM spec. */
 export function ruleOf({ protect }: PlannedVm): Protection | undefined {
   if (protect === undefined) return undefined
   const { isSynchronous, replicas, rpoMs } = protect
@@ -38,10 +47,13 @@ export function ruleOf({ protect }: PlannedVm): Protection | undefined {
   return { ...(replicas.length > 0 && { replicas: [...replicas] }), ...times }
 }
 
-/** A VM of the plan. `id` is set once the mesh has created it, `refused` when it does not. */
+/** A VM of the plan. `id` is set once the mesh has created the VM. `refused` is the error code if the creation failed. */
 export type SceneVm = { readonly plan: PlannedVm; id: string | undefined; refused: string }
 
-/** What its operator writes into `raft.uplink`: the largest line without which the site reaches no other. Empty without one. */
+/**
+ * Returns the name that the site's operator would write into `raft.uplink`: the largest shared line without which the
+ * site reaches no other site. Returns an empty string if there is no such line.
+ */
 export const uplinkOf = ({ lines }: MeshPlan, site: string): string =>
   lines
     .filter(({ alone, sites }) => alone && sites.length > 1 && sites.includes(site))
@@ -81,7 +93,7 @@ export class Scene {
     this.#guests = new Guests(this.cluster, (vm) => this.forced.has(vm))
   }
 
-  /** Gives the links between the sites what the plan says. */
+  /** Applies the plan's rates, latencies and losses to the links between the sites. */
   #lay(): void {
     const { sites, roundTripMs, loss } = this.plan
     const { links } = this.cluster.network
@@ -95,24 +107,33 @@ export class Scene {
     }
   }
 
-  /** Runs the world on. @throws Violation when an invariant does not hold after an event. */
+  /** Advances the simulation by `ms`. @throws Violation when an invariant does not hold after an event. */
   run(ms: number): void {
     this.world.run(this.world.nowMs + ms, () => this.#guests.check())
   }
 
-  /** Nothing happens for some seconds. Their number differs from seed to seed, so that a fault meets each phase of the mesh. */
+  /**
+   * Lets the mesh idle for `ms` plus a random time, so that over many seeds a fault hits every phase of the peers'
+   * timers.
+   */
   rest(ms: number): void {
     this.run(ms + REST_MS_MORE * this.world.random(`rest ${this.world.nowMs}`)())
   }
 
-  /** Until the mesh is as after hours without a command: its leader rests, and few peers are connected. */
+  /**
+   * Brings the mesh to the state that it has after hours without a command: its leader sends few heartbeats, and few
+   * peers are connected.
+   */
   fallQuiet(): void {
     this.run(Math.max(REST_AFTER_MS, MEETING_MS + REST_MS_MORE - this.world.nowMs))
     for (const { peer } of this.cluster.hosts) peer?.transport.skipUnusedTime()
     this.run(WATCH_MS * this.world.random('phase of probes')())
   }
 
-  /** @returns After how many ms the condition held, looked at every `stepMs`; undefined when it did not. */
+  /**
+   * Runs the simulation until `holds` returns true, checking every `stepMs`. Returns the elapsed ms, or `undefined`
+   * after `maxMs`.
+   */
   until(holds: () => boolean, maxMs: number, stepMs = 100): number | undefined {
     const startMs = this.world.nowMs
     while (!holds()) {
@@ -122,11 +143,16 @@ export class Scene {
     return this.world.nowMs - startMs
   }
 
-  /** @param fitted The groups whose timing is fitted to the links. Each then sends more heartbeats, which slows the simulation. */
+  /**
+   * Starts the peers, creates the VMs, and waits until the voters are chosen and the VMs are protected.
+   *
+   * @param fitted The groups whose timing is fitted to the links. Each then sends more heartbeats, which slows the
+   * simulation.
+   */
   form(fitted: readonly GroupName[]): void {
     let isFormed = false
     this.cluster.resume(() => (isFormed = true))
-    // Sites with several VMs import the image once.
+    // Once the mesh has formed, each site imports the image once, even if it has several VMs.
     this.until(() => isFormed, 600_000)
     for (const site of new Set(this.vms.map((vm) => vm.plan.site)))
       this.#retry(Infinity, site, 'image.import', BASE_IMAGE)
@@ -157,7 +183,10 @@ export class Scene {
     }
   }
 
-  /** Until no copy and no replica is on its way any more. A VM that cannot be armed stays as it is. */
+  /**
+   * Waits until all synchronous copies and first replicas are complete. A VM that cannot be armed only needs its copy
+   * in sync.
+   */
   #awaitProtection(): void {
     const vms = this.vms.filter(({ id, plan }) => id !== undefined && plan.protect !== undefined)
     const isProtected = ({ id = '', plan: { failover, protect, site } }: SceneVm): boolean => {
@@ -182,19 +211,19 @@ export class Scene {
     return this.hostOf(id ?? '') !== undefined
   }
 
-  /** Where the VM runs. */
+  /** Returns the host on which the VM runs. */
   hostOf(id: string): SimHost | undefined {
     return this.cluster.hosts.find(({ hypervisor }) => hypervisor.runningGuests().some(({ vm }) => vm === id))
   }
 
-  /** Asks any peer of the site that is ready, and again as long as it cannot answer. */
+  /** Sends a request to any ready peer of the site, after waiting until the site has such a peer. */
   ask<T>(site: string, method: string, params: object, done: Done<T>): void {
     const host = this.cluster.hostsOf(site).find(({ node }) => node?.ready() === true)
     if (host === undefined) this.world.after(RETRY_MS, () => this.ask(site, method, params, done))
     else this.cluster.ask(host, method, params, done)
   }
 
-  /** Asks until it succeeds. `done` gets the last outcome. */
+  /** Repeats a request until it succeeds, at most `attempts` times. `done` gets the last outcome. */
   #retry<T>(attempts: number, site: string, method: string, params: object, done?: Done<T>): void {
     this.ask<T>(site, method, params, (outcome) => {
       if (outcome.ok || attempts === 1) done?.(outcome)

@@ -1,4 +1,7 @@
-/** One seed of a question: forms the mesh, asks, and checks the invariants. Plain data, which threads send back. */
+/**
+ * Runs one seed of a question: forms the mesh, runs the question, and checks the invariants. The answer is plain data,
+ * so that a thread can send it back.
+ */
 import type { Kind, Range } from '../kind.ts'
 import type { MeshPlan } from '../plan/mesh-plan.ts'
 import { Violation } from '../scenario.ts'

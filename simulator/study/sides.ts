@@ -1,4 +1,7 @@
-/** How a fault divides a mesh: which sites still reach each other, and which side keeps the majority of the voters. */
+/**
+ * Explains how a fault divides a mesh: which sites still reach each other, and which side keeps the majority of the
+ * voters.
+ */
 import { cutsOfMesh } from '../../node/features/mesh/cuts.ts'
 import type { Cut } from '../../protocols/roles/cuts.ts'
 import { several } from '../plan/faults.ts'
@@ -17,7 +20,7 @@ const NAMES_MAX = 4
 /** A mesh has seven voters at most. */
 const SEATS_MAX = 7
 
-/** As the present leader knows it. */
+/** Returns the voters, and the faults that would cost their majority, as the current leader knows them. */
 export function majorityOf(scene: Scene): Majority {
   const leader = meshLeader(scene)
   if (leader?.node === undefined) return { seats: [], stops: [] }
@@ -29,7 +32,10 @@ export function majorityOf(scene: Scene): Majority {
   }
 }
 
-/** Sites that have power, grouped by who reaches whom; the side with most voters first. */
+/**
+ * Groups the sites that have power into partitions whose sites reach each other. The partition with the most voters
+ * comes first.
+ */
 function sidesOf(scene: Scene, seats: readonly Seat[]): Side[] {
   const { network } = scene.cluster
   const left = new Map(
@@ -48,14 +54,20 @@ function sidesOf(scene: Scene, seats: readonly Seat[]): Side[] {
   return sides.toSorted((a, b) => b.seats.length - a.seats.length || b.sites.length - a.sites.length)
 }
 
-/** Notes who keeps the majority and why, what that means on each side, and which faults would be worse. */
+/**
+ * Adds findings on which side keeps the majority and why, what that means on each side, and which faults would be
+ * worse.
+ */
 export function explainMajority(scene: Scene, notes: Notes, { seats, stops }: Majority): void {
   explainSides(scene, notes, seats)
   for (const cut of stops) notes.finding(stopText(cut, scene.world.seed), `stops ${cut.what} ${cut.count}`)
   explainLines(scene, notes, seats)
 }
 
-/** Notes which lines of the file would stop the mesh, and that real peers must be told their line with `raft.uplink`. */
+/**
+ * Adds findings on the shared lines whose failure would stop the mesh, and a reminder that real peers need their line's
+ * name in `raft.uplink`.
+ */
 function explainLines({ plan, world }: Scene, notes: Notes, seats: readonly Seat[]): void {
   const stopping = plan.lines.filter(({ sites, alone }) => {
     const behind = seats.filter(({ site }) => sites.includes(site)).length
@@ -74,7 +86,10 @@ function explainLines({ plan, world }: Scene, notes: Notes, seats: readonly Seat
     )
 }
 
-/** Of a fault that stops changes to the mesh. The voters differ from seed to seed, because they follow measured round trips. */
+/**
+ * Describes a fault that stops changes to the mesh. The text names the seed, because the choice of voters follows
+ * measured round trips and so differs from seed to seed.
+ */
 function stopText({ count, lost, sites, voters, what }: Cut, seed: number): string {
   const places = several(sites, SEATS_MAX)
   if (what === 'any')
@@ -116,7 +131,7 @@ function explainSides(scene: Scene, notes: Notes, seats: readonly Seat[]): void 
 const sideOf = (sites: readonly string[]): string =>
   sites.length === 1 ? `${sites[0]} keeps` : `${several(sites, NAMES_MAX)} (${sites.length} sites) keep`
 
-/** `3 at hq, 1 at kiel` */
+/** Lists the sites of the voters, such as `3 at hq, 1 at kiel`. */
 function placesOf(seats: readonly Seat[]): string {
   const counts = new Map<string, number>()
   for (const { site } of seats) counts.set(site, (counts.get(site) ?? 0) + 1)

@@ -1,11 +1,11 @@
-/** Sums up the seeds of a question: the result that reports are made of. */
+/** Combines the answers of all seeds of a question into the result from which reports are made. */
 import { VERSION } from '../../node/base/version.ts'
 import { MEASURES } from './measures.ts'
 import { measuresOf, type Question } from './question.ts'
 import { type Measure, medianOf, type StudyResult } from './result.ts'
 import type { SeedAnswer, StudyJob } from './seed.ts'
 
-/** Rare variants of a finding would hide the others. */
+/** The most findings in a result. Without a limit, rare variants of one finding would bury the other findings. */
 const FINDINGS_MAX = 12
 
 export function resultOf(
@@ -49,7 +49,10 @@ export function resultOf(
   }
 }
 
-/** Those of the shown seed first, in their order; then what only other seeds found. */
+/**
+ * Merges the findings of all seeds, and counts the seeds that agree. The shown seed's findings come first, in their
+ * order.
+ */
 function commonFindings(
   answers: readonly SeedAnswer[],
   shown: SeedAnswer | undefined,
@@ -61,7 +64,10 @@ function commonFindings(
   return [...found.values()].slice(0, FINDINGS_MAX)
 }
 
-/** A check has failed if it did in one seed, and has held only if it did in all. */
+/**
+ * Merges the checks of all seeds. A check has failed if it failed in any seed, and has held only if it held in all
+ * seeds.
+ */
 function allChecks(answers: readonly SeedAnswer[]): StudyResult['checks'] {
   const names = [...new Set(answers.flatMap(({ checks }) => checks.map(({ name }) => name)))]
   return names.map((name) => {

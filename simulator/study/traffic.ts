@@ -1,4 +1,4 @@
-/** Measures what passes the uplink of each site, second by second. */
+/** Measures the traffic on the uplink of each site, second by second. */
 import { type ByPurpose, byPurpose, PURPOSES, totalOf } from '../../protocols/traffic.ts'
 import { type MeasureKey, monthKeyOf } from './measures.ts'
 import type { Notes } from './notes.ts'
@@ -20,7 +20,7 @@ export class Traffic {
   readonly #startMs: number
   readonly #atStart: ReadonlyMap<string, ByPurpose>
 
-  /** Measures from now on. */
+  /** Starts the measurement. */
   constructor(scene: Scene) {
     this.#scene = scene
     this.curves = scene.plan.sites.map(({ name, upMbit }) => ({
@@ -46,7 +46,7 @@ export class Traffic {
     scene.world.after(STEP_MS, sample)
   }
 
-  /** What a site sends and receives in 30 days like the time measured, in MB. */
+  /** Returns the MB that a site would send and receive in 30 days, extrapolated from the measured time. */
   monthMB(site: string): ByPurpose {
     const { cluster, world } = this.#scene
     const now = cluster.network.links.exchangedBySite(site)
@@ -56,12 +56,12 @@ export class Traffic {
     )
   }
 
-  /** The site that has sent most. */
+  /** Returns the site that has sent the most. */
   busiest(): string {
     return this.curves.toSorted((a, b) => mean(b.up) - mean(a.up))[0]?.site ?? ''
   }
 
-  /** Notes the curves, and the figures of which the question has a measure. */
+  /** Records the time series of every site, and the traffic figures that are listed in `keys`. */
   note(notes: Notes, keys: readonly MeasureKey[]): void {
     const all = this.curves.map((curve) => ({
       ...curve,

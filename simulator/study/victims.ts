@@ -1,13 +1,19 @@
-/** Which host or site loses power: the one that `--target` names, or else one whose loss takes VMs down. */
+/**
+ * Chooses the host or site that loses power. Unless `--target` names it, a host or site whose loss takes VMs down is
+ * preferred.
+ */
 import type { SimHost } from '../host.ts'
 import type { MeshPlan } from '../plan/mesh-plan.ts'
 import type { Scene } from './scene.ts'
 import { meshLeader } from './watch.ts'
 
-/** The host that leads the mesh, unless a site has that name. */
+/** The value of `--target` that means the mesh's leader, unless a site has that name. */
 const LEADER = 'leader'
 
-/** `hq/2` is the second peer of hq. */
+/**
+ * Returns why `target` is invalid, or `undefined` if it is valid. With `takesPeers`, a target such as `hq/2` names the
+ * second peer of hq.
+ */
 export function whyNoTarget(
   { sites }: MeshPlan,
   target: string | undefined,
@@ -21,7 +27,10 @@ export function whyNoTarget(
   return isThere ? undefined : `${name} has the hosts ${name}/1 to ${name}/${site.peers}`
 }
 
-/** One with protected VMs before one with any VMs. Among those the mesh's leader, and else the one with most. */
+/**
+ * Returns the hosts that are to lose power. It prefers a host or site with protected VMs, then one with any VMs. Ties
+ * go to the mesh's leader, and then to the candidate with the most VMs.
+ */
 export function victimOf(scene: Scene, what: 'host' | 'site', target: string | undefined): SimHost[] {
   const { cluster, plan } = scene
   const leader = meshLeader(scene)

@@ -1,15 +1,18 @@
-/** What is true of a simulated mesh at this moment, whatever its peers believe: who leads, which VMs run, what is missing. */
+/**
+ * Reads the actual state of a simulated mesh, whatever its peers believe: which peer leads, which VMs run, and what is
+ * not yet healthy.
+ */
 import { isQuorum } from '../../protocols/raft/quorum.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { GroupName } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import type { Scene, SceneVm } from './scene.ts'
 
-/** The host that leads the mesh and reaches a majority of its voters, so that it commits changes. */
+/** Returns the host that leads the mesh and reaches a majority of its voters, so that it can commit changes. */
 export const meshLeader = (scene: Scene): SimHost | undefined =>
   leaderAmong(scene, 'mesh', scene.cluster.hosts)
 
-/** Sites that have power, and whose VMs nobody can change now. */
+/** Returns the sites that have power but no leader with a quorum, so that their VMs cannot be changed. */
 export const sitesWithoutLeader = (scene: Scene): string[] =>
   scene.plan.sites.flatMap(({ name }) => {
     const hosts = scene.cluster.hostsOf(name)
@@ -32,7 +35,7 @@ function reaches({ cluster }: Scene, from: SimHost, to: string): boolean {
   return here !== undefined && there !== undefined && cluster.network.reaches(here.port, there.port)
 }
 
-/** VMs that were created and do not run. */
+/** Returns the VMs that were created and do not run. */
 export function vmsDown({ cluster, vms }: Scene): SceneVm[] {
   const running = new Set(
     cluster.hosts.flatMap(({ hypervisor }) => hypervisor.runningGuests().map(({ vm }) => vm)),
@@ -41,8 +44,8 @@ export function vmsDown({ cluster, vms }: Scene): SceneVm[] {
 }
 
 /**
- * What keeps the mesh from being as it was before the trouble; empty when all is well: all peers are up, connected and
- * ready, every group has a leader and all peers its log, the VMs run, and every peer sees every other one.
+ * Returns why the mesh is not healthy, or an empty string if it is. In a healthy mesh all peers are up, connected and
+ * ready, every group has a leader, all peers have the mesh's log, the VMs run, and every peer sees every other peer.
  */
 export function trouble(scene: Scene): string {
   const { hosts } = scene.cluster
@@ -71,13 +74,13 @@ export function trouble(scene: Scene): string {
 }
 
 /**
- * Whether every peer that reaches the leader shows those that it does not reach as gone, as `godwit peer list` does. A peer
- * that reaches nobody doubts its own link first.
+ * Returns whether every peer that reaches the leader shows the peers that it cannot reach as gone, as in `godwit peer
+ * list`. Other peers are left out, because an isolated peer suspects its own link first.
  */
 export const seesAllGone = (scene: Scene): boolean =>
   shows(scene, (state, isReached) => isReached || state === 'unreachable' || state === 'lost')
 
-/** Also whether it shows all others as alive. */
+/** Returns whether every peer that reaches the leader shows unreachable peers as gone, and reachable peers as alive. */
 export const seesAll = (scene: Scene): boolean =>
   shows(scene, (state, isReached) =>
     isReached ? state === 'alive' : state === 'unreachable' || state === 'lost',

@@ -1,6 +1,6 @@
 /**
- * The link of one peer. Up, the downloaders share it as TCP flows do: one chunk for each is in flight, and parts of
- * those chunks take turns. Down, parts follow each other.
+ * Simulates the access link of one peer. Downloaders share the upload direction as TCP flows do: one chunk is in flight
+ * for each downloader, and parts of those chunks take turns. In the download direction, parts arrive one after another.
  */
 import type { World } from '../world.ts'
 
@@ -17,20 +17,21 @@ export type Sending = {
 type Flow = { readonly sending: Sending; left: number }
 
 export class AccessLink {
-  /** Chunks sent. */
+  /** The number of chunks sent. */
   sent = 0
   readonly #world: World
   readonly #ms: { readonly up: number; readonly down: number; readonly delay: number }
   readonly #parts: number
   readonly #next: () => Sending | undefined
-  /** In the order of their turns. */
+  /** The chunks that are being sent, in round-robin order. */
   readonly #flows: Flow[] = []
   #busy = false
   #downFreeMs = 0
 
   /**
-   * @param ms How long a chunk takes up, down, and in flight. @param parts Parts of a chunk; with 1, chunks follow
-   * each other. @param next The next chunk for a downloader with none in flight.
+   * Creates an idle link. `ms` holds the times that a chunk takes to upload, to download, and in flight. `parts` is the
+   * number of parts of a chunk; with 1, whole chunks follow each other. `next` returns the next chunk for a downloader
+   * that has none in flight.
    */
   constructor(
     world: World,
@@ -73,7 +74,10 @@ export class AccessLink {
     })
   }
 
-  /** @returns When a part has been received whose last byte would arrive at `atMs`. */
+  /**
+   * Queues a part on the download direction, and returns when it will have been received. `atMs` is when its last byte
+   * would arrive without queueing.
+   */
   #take(atMs: number, parts: number): number {
     this.#downFreeMs = Math.max(atMs, this.#downFreeMs + this.#ms.down / parts)
     return this.#downFreeMs

@@ -1,7 +1,7 @@
 /**
- * T*: the least time in which a swarm can bring an image to all who lack it, with bytes as a fluid (Kumar and Ross,
- * "Peer-assisted file distribution: the minimum distribution time", HOTWEB 2006), and with what each already holds
- * taken off.
+ * Computes T*, the least time in which a swarm can bring an image to all peers that lack it, with bytes as a fluid
+ * (Kumar and Ross, "Peer-assisted file distribution: the minimum distribution time", HOTWEB 2006), and with the data
+ * that each peer already holds subtracted.
  *
  *   T* = max( W_S / u_S,  max_i W_i / d_i,  sum W_i / (u_S + sum u_i + sum u_P) )
  *
@@ -22,7 +22,7 @@ export type Fluid = {
 /** 1 Mbit/s in bytes per ms. */
 export const MBIT = 125
 
-/** In ms. */
+/** Returns the lower bound T* on the time to distribute the image, in ms. */
 export function fluidBound({ source, sourceOnlyBytes, receivers, helpers = [] }: Fluid): number {
   const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0)
   const upMbit = source.upMbit + sum([...receivers, ...helpers].map((each) => each.upMbit))

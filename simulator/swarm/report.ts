@@ -1,4 +1,7 @@
-/** The result of `npm run simulate -- swarm`: how close a swarm of the real cores comes to its lower bound. */
+/**
+ * Computes the result of `npm run simulate -- swarm`: how close a swarm that runs the product's own logic comes to its
+ * lower bound.
+ */
 import { SETTING, SHARED } from './setting.ts'
 import { simulate } from './simulation.ts'
 
@@ -13,7 +16,7 @@ export type Options = {
   readonly seed?: number
 }
 
-/** The figures, under the names that the benchmarks use. */
+/** Simulates a swarm, and returns its figures under the names that the benchmarks use. */
 export function reportOf(options: Options): Record<string, number> {
   const { peers, chunks, up, down, source, rtt, shared, seed = 1 } = options
   const setting = {

@@ -12,18 +12,21 @@ export type Setting = {
   readonly delayMs: number
   /** Additional delay of each message in the queues of full links. */
   readonly queueMs: number
-  /** Parts of a chunk. Chunks to several peers take turns on a link by parts; with 1, by chunks. */
+  /**
+   * The number of parts into which a chunk is split. Transfers to several peers take turns on a link part by part, or
+   * chunk by chunk if this is 1.
+   */
   readonly parts: number
-  /** The peers from which a peer downloads, besides the source. */
+  /** The number of peers from which a peer downloads, besides the source. */
   readonly degree: number
   /**
-   * Peers are spread over this many sites. Those of a site share its link and a LAN. 0: each peer has a link of its
-   * own.
+   * The number of sites over which the peers are spread. The peers of a site share its link and a LAN. With 0, each
+   * peer has a link of its own.
    */
   readonly sites: number
   /** Peers that have the first part of the image and download nothing. */
   readonly holders: { readonly count: number; readonly share: number; readonly upMbit: number }
-  /** Peers are of these kinds in turn. A kind overrides the values above. */
+  /** The kinds of peers, which are assigned round-robin. A kind's values override those of the setting. */
   readonly kinds: readonly Partial<Kind>[]
 }
 
@@ -31,12 +34,15 @@ export type Kind = {
   readonly upMbit: number
   readonly downMbit: number
   readonly joinMs: number
-  /** When it hangs up or freezes: it is silent from then on, without notice. */
+  /** The times at which the peer hangs up or freezes. It is silent from then on, without prior notice. */
   readonly leaveMs: number
   readonly freezeMs: number
 }
 
-/** 128 MiB is at least 42 chunks for each doubling of the peers, so pipeline and tail are a few per cent of it. */
+/**
+ * The default setting. Its image of 128 MiB has at least 42 chunks for each doubling of the peers, so filling the
+ * pipeline and the tail take only a few per cent of the time.
+ */
 export const SETTING: Setting = {
   peers: 1_000,
   chunks: 512,
@@ -53,7 +59,7 @@ export const SETTING: Setting = {
   kinds: [],
 }
 
-/** Flows share links, and queues are half full, as 8 to 16 real peers see a network. */
+/** Settings in which flows share links and queues are half full, which matches a network of 8 to 16 real peers. */
 export const SHARED = { parts: 16, queueMs: 50 } as const
 
 export function kindOf({ upMbit, downMbit, kinds }: Setting, at: number): Kind {
@@ -61,7 +67,7 @@ export function kindOf({ upMbit, downMbit, kinds }: Setting, at: number): Kind {
   return { upMbit, downMbit, joinMs: 0, leaveMs: Infinity, freezeMs: Infinity, ...own }
 }
 
-/** The bound of the peers that stay, as if the others had never been there. */
+/** Returns the lower bound on the download time in ms, counting only peers that neither leave nor freeze. */
 export function boundOf(setting: Setting): number {
   const { peers, chunks, chunkBytes, source, holders } = setting
   const bytes = chunks * chunkBytes

@@ -1,7 +1,7 @@
 /**
- * A swarm of the real cores (picker, availability, super-seeding) on virtual time: one source with an image, and peers
- * that all download it, each over a link of its own. Some join late, leave, or freeze. Chunks have no bytes: nothing
- * is made, hashed or stored, so 1000 peers cost a minute and a few hundred MiB.
+ * Runs the product's own swarm logic (picker, availability, super-seeding) on virtual time: one source with an image,
+ * and peers that all download it, each over a link of its own. Some join late, leave, or freeze. Chunks have no bytes:
+ * nothing is made, hashed or stored, so 1000 peers cost a minute and a few hundred MiB.
  *
  * Long: one loop over shared state.
  */
@@ -20,25 +20,31 @@ export type Result = {
   readonly boundMs: number
   readonly lastMs: number
   readonly medianMs: number
-  /** Chunks that the source sent, over the chunks of the image. */
+  /** The number of chunks that the source sent, divided by the number of chunks in the image. */
   readonly egress: number
-  /** Chunks received twice, over all received. */
+  /** The share of received chunks that were duplicates. */
   readonly duplicates: number
   /**
-   * Chunks that entered a site from outside, over the chunks of the image, for the site with the most; 0 without
-   * sites.
+   * The most chunks that entered any one site from outside, divided by the number of chunks in the image. It is 0
+   * without sites.
    */
   readonly ingress: number
   readonly events: number
-  /** When each peer had the image, in their order; Infinity: it never had. */
+  /**
+   * The time at which each peer had the whole image, in the order of the peers. It is `Infinity` for a peer that never
+   * finished.
+   */
   readonly doneMs: readonly number[]
-  /** Chunks that each place had sent and received after each second, the source's first. */
+  /**
+   * The running totals of chunks sent and received on each access link, sampled every second. The source's link comes
+   * first.
+   */
   readonly passed: readonly { readonly name: string; readonly sent: number[]; readonly received: number[] }[]
 }
 
 const LAN_MBIT = 1_000
 const LAN_DELAY_MS = 0.2
-/** A swarm that takes this many times its bound is stuck. */
+/** A swarm that takes this many times its lower bound is considered stuck. */
 const PATIENCE = 10
 const SOURCE = 'source'
 const nameOf = (at: number): string => `p${at}`
@@ -46,7 +52,7 @@ const nameOf = (at: number): string => `p${at}`
 /** The requests of one downloader at one server, in order. */
 type Queue = { readonly from: Peer; readonly near: boolean; readonly wants: Set<number>; sending: boolean }
 
-/** The link of one peer, or of all peers in a site. */
+/** An access link with the peers behind it: a single peer, or all peers of a site. */
 type Place = { readonly name: string; readonly link: AccessLink; readonly members: Peer[]; ingress: number }
 
 type Peer = {
@@ -54,19 +60,22 @@ type Peer = {
   readonly kind: Kind
   readonly place: Place
   readonly lan: AccessLink
-  /** The downloaders at this peer, by name and in the order of their turns. */
+  /** The request queues of the peers that download from this peer, in round-robin order. `queueOf` indexes them by name. */
   readonly queues: Queue[]
   readonly queueOf: Map<string, Queue>
-  /** Undefined at the source, and at peers that only serve. */
+  /** The state of the peer's download. It is `undefined` at the source, and at peers that only serve. */
   readonly download: DownloadState | undefined
-  /** The peers from which a part of a chunk arrived since the last beat. */
+  /** The peers from which a part of a chunk has arrived since the last tick. */
   bringing: Set<string>
-  /** `isCopy`: the chunk came from a neighbour, so other sites are told later. */
+  /**
+   * The chunks that the peer has stored but not yet announced. `isCopy` marks a chunk from a peer of the same site,
+   * which is announced to other sites later.
+   */
   news: { readonly index: number; readonly isCopy: boolean }[]
   doneMs: number
-  /** It has joined and not left. */
+  /** Whether the peer has joined and not left. */
   here: boolean
-  /** It has joined, and neither left nor frozen. */
+  /** Whether the peer has joined, and has neither left nor frozen. */
   alive: boolean
 }
 
@@ -83,10 +92,10 @@ class Simulation {
   readonly #byName: Map<string, Peer>
   readonly #places = new Map<string, Place>()
   readonly #seeding: SuperSeeding
-  /** Peers that download from the source, by their key there. */
+  /** The peers that download from the source. A peer's index is its key in the source's super-seeding state. */
   readonly #receivers: Peer[]
   readonly #keys: Map<Peer, number>
-  /** The peers that each peer asks. */
+  /** For each peer, the peers from which it downloads. */
   readonly #graph: Map<Peer, Set<Peer>>
   #left: number
 
@@ -236,8 +245,8 @@ class Simulation {
   }
 
   /**
-   * Each peer knows its neighbours and, if there are that many, `degree` others: the next ones on circles in random
-   * order.
+   * Builds a random graph of peers. Each peer knows the peers of its site. Its two neighbours on random rings of all
+   * peers are then added, ring by ring, until it knows about `degree` peers or all of them.
    */
   #draw(): Map<Peer, Set<Peer>> {
     const { degree } = this.#setting
@@ -256,7 +265,7 @@ class Simulation {
     return known
   }
 
-  /** `peer` asks `other`, which reports what it has. */
+  /** Connects `peer` as a downloader to `other`, which reports the chunks that it has. */
   #connect(peer: Peer, other: Peer): void {
     if (other.queueOf.has(peer.name)) return
     const near = peer.place === other.place
@@ -308,7 +317,7 @@ class Simulation {
 
   // Events
 
-  /** Runs after this many one-way trips between peers. */
+  /** Calls `run` after `ways` one-way delays between peers: on the LAN if `near` is set, otherwise between sites. */
   #later(ways: number, near: boolean, run: () => void): void {
     const { delayMs, queueMs } = this.#setting
     this.#world.after(ways * (near ? LAN_DELAY_MS : delayMs + queueMs), run)
@@ -361,7 +370,7 @@ class Simulation {
     other.lan.wake()
   }
 
-  /** The next chunk for the next downloader that has none in flight. */
+  /** Returns the next chunk that `peer` sends, to the next downloader that has no chunk in flight. */
   #takeTurn(peer: Peer, near: boolean): Sending | undefined {
     const { queues, name } = peer
     if (!peer.alive) return undefined
@@ -395,7 +404,7 @@ class Simulation {
     if (isFirst) this.#world.after(peer.doneMs < Infinity ? 0 : HAVE_MORE_MS, () => this.#tell(peer))
   }
 
-  /** Tells the downloaders of a peer, and the source, what the peer has gained. */
+  /** Announces a peer's new chunks to its downloaders and to the source. */
   #tell(peer: Peer): void {
     const { news } = peer
     peer.news = []

@@ -1,4 +1,4 @@
-/** What must hold in the `split` scenario, after every event and at the end. */
+/** Checks the invariants of the `split` scenario, after every event and at the end. */
 import type { Cluster } from '../../cluster.ts'
 import type { Recorded } from '../../checkers/acknowledged.ts'
 import { Apart } from '../../checkers/apart.ts'
@@ -8,7 +8,7 @@ import { Violation } from '../../scenario.ts'
 import { grantsOf } from './interventions.ts'
 import type { Stage } from './stage.ts'
 
-/** Between two checks of the names. */
+/** The interval between two checks that the VMs of a site have different names. */
 const NAMES_MS = 1_000
 
 export function checks(stage: Stage): { check(): void; end(): void; counts(): Record<string, number> } {
@@ -46,7 +46,8 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
       // The VMs of a removed peer stay on it. A group that was recovered meanwhile learns of them when the peer joins again.
       for (const host of cluster.hosts)
         if (!present.includes(host)) for (const vm of grantsOf(host)) acknowledged.loses(vm)
-      // The destination took the VM in a log that a recovery replaced, and was stopped before it had the grant. The source keeps the disks.
+      // After a recovery, a VM with a kept copy but no grant may be lost. Its destination took it in a log that the
+      // recovery replaced, and was stopped before it had the grant. The source keeps the disks.
       const granted = new Set(present.flatMap((host) => [...grantsOf(host)]))
       for (const { node, disks } of present)
         if ((node?.context.agreement.site.generation ?? 0) > 0)
@@ -65,7 +66,10 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
   }
 }
 
-/** Whether some log marks the VM as unsafe: an operator, and not the rules, decided where it runs. */
+/**
+ * Returns whether some log marks the VM as unsafe, which means that an operator overrode the rules to decide where it
+ * runs.
+ */
 const isUnsafe = ({ hosts }: Cluster, vm: string): boolean =>
   hosts.some(({ node }) => {
     if (node === undefined) return false
@@ -83,7 +87,10 @@ function checkNames({ node, terms }: SimHost): void {
   }
 }
 
-/** By the logs of most hosts. A removed peer that was restored or recovered may lead a mesh of its own, which no other peer hears. */
+/**
+ * Returns whether the host is in the mesh according to the logs of most hosts. One log is not enough: a removed peer
+ * that was restored or recovered may lead a mesh of its own, which no other peer hears.
+ */
 export function isAdmitted({ hosts }: Cluster, { terms }: SimHost): boolean {
   const logs = hosts.flatMap(({ node }) => node?.context.agreement.mesh ?? [])
   return logs.filter(({ state }) => state.peers[terms.id] !== undefined).length * 2 > logs.length
@@ -107,7 +114,7 @@ function checkGenerations(present: readonly SimHost[]): void {
   }
 }
 
-/** The VMs in the logs of all sites. Of a VM in two logs the record with the newer home counts. */
+/** Returns the VMs in the logs of all sites. If a VM is in two logs, the record with the newer home wins. */
 export function recordsOf(present: readonly SimHost[]): Map<string, Recorded> {
   const found = new Map<string, Recorded & { readonly home: number }>()
   for (const { node, terms } of present) {
@@ -121,7 +128,7 @@ export function recordsOf(present: readonly SimHost[]): Map<string, Recorded> {
   return found
 }
 
-/** Every VM that runs on a peer of the mesh is in its site's log, and `vm show` finds it. */
+/** Checks that every VM that runs on a peer of the mesh is in its site's log, and that `vm show` finds it. */
 function checkReachable(
   guests: Guests,
   present: readonly SimHost[],
@@ -138,7 +145,7 @@ function checkReachable(
   }
 }
 
-/** Every VM runs where its record says, or waits for an operator. @returns How many wait. */
+/** Checks that every VM runs where its record says, or waits for an operator. Returns the number of VMs that wait. */
 function checkRunning(
   guests: Guests,
   { hosts }: Cluster,
@@ -155,7 +162,7 @@ function checkRunning(
     if (wanted === 'stopped' && where !== undefined)
       throw new Violation('wanted stopped', `${name} runs on ${where}`)
     if (wanted === 'stopped' || where === there.terms.name) continue
-    // No log shows whether the VM was taken, so it waits for an operator.
+    // A VM may stay off if no log shows whether a destination took it. It then waits for an operator.
     const vms = there.node?.context.vms
     const isHeld =
       hosts.some(({ node }) => node?.context.vms.promiseOf(id)?.m !== undefined) ||

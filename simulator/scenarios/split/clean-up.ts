@@ -9,10 +9,10 @@ import type { Stage } from './stage.ts'
 /** Running jobs are cancelled at this interval, for this long. After that the mesh must recover by itself. */
 export const CANCELS = { everyMs: 1_500, forMs: 30_000 }
 export const SETTLE_MS = 60_000
-/** A group without a leader for this long has lost its majority. */
+/** The operators assume that a group without a leader for this long has lost its majority. */
 const LEADERLESS_MS = 15_000
 const POLL_MS = 500
-/** Before the end. */
+/** The operators run `vm show` for every VM this long before the scenario ends. */
 const SHOWN_MS = 15_000
 
 /** Starts every peer, cancels jobs that hang, and recovers groups that have lost their majority. */
@@ -20,13 +20,14 @@ export function cleanUp(stage: Stage): void {
   const { cluster } = stage
   const { world } = cluster
   world.after(CANCELS.forMs + SETTLE_MS - SHOWN_MS, () => showEach(stage))
-  // No automatic move is in progress at the end, when every guest has to run.
+  // The empty policy turns off automatic moves, so that none is in progress at the end, when every guest has to run.
   world.after(CANCELS.forMs, () => {
     for (const host of cluster.hosts)
       if (host.node?.context.agreement.site.role === 'leader')
         cluster.ask(host, 'policy.apply', { policy: {}, dryRun: false })
   })
-  // An operator confirms to a replaced host what no log can.
+  // No log can prove to a replaced host that its VMs run nowhere else, so an operator confirms that with `vm start
+  // --force`.
   world.after(CANCELS.forMs + LEADERLESS_MS, () => {
     for (const host of cluster.hosts)
       for (const { id, name } of Object.values(host.node?.context.agreement.site.state.vms ?? {})) {
@@ -48,7 +49,7 @@ export function cleanUp(stage: Stage): void {
     })
 }
 
-/** Recovers each group that has no leader for a while, on the peer with the newest log. */
+/** Recovers each group that has no leader by `untilMs`, on the peer with the newest log. */
 function recoverLeaderless(stage: Stage, untilMs: number): void {
   const { cluster } = stage
   const { world } = cluster
@@ -72,7 +73,10 @@ function recoverLeaderless(stage: Stage, untilMs: number): void {
   }
 }
 
-/** Names of VMs that run on no other host, as an operator sees there. The operator's word counts from then on. */
+/**
+ * Returns the names of the host's VMs that run on no other host, as an operator would find by inspecting the hosts.
+ * Also marks these VMs as forced by the operator.
+ */
 function nowhereElse({ cluster, acknowledged }: Stage, host: SimHost): string[] {
   const others = cluster.hosts.filter((each) => each !== host)
   const running = new Set(others.flatMap(({ hypervisor }) => hypervisor.runningGuests().map(({ vm }) => vm)))

@@ -1,6 +1,6 @@
 /**
- * The commands that operators type at running peers, at any moment, on any host and about any VM: mostly
- * moves, and what can meet one. The only care they take is to leave enough peers for a mesh.
+ * Issues random operator commands on running peers, at any moment, on any host and about any VM. Most are moves, or
+ * commands that can race with a move. The only restriction is that enough peers remain for a mesh.
  */
 import { showPlans } from '../../../node/toolkit/jobs/plan-view.ts'
 import type { Answer, Method } from '../../../node/rpc/operations.ts'
@@ -24,17 +24,17 @@ export type Desk = {
 type Typed = { readonly params: object; readonly answered?: (outcome: Outcome<unknown>) => void }
 
 type Command = {
-  /** How often it is typed, relative to the others. */
+  /** How often the command is issued, relative to the other commands. */
   readonly weight: number
-  /** @returns Undefined when there is nothing to type it about. */
+  /** Returns the command's parameters, or `undefined` if there is nothing to apply the command to. */
   type(desk: Desk, at: SimHost): Typed | undefined
 }
 
-/** Cold moves have more steps at which something can fail. */
+/** The modes of moves. Cold moves are included because they have more steps at which something can fail. */
 const MODES = ['auto', 'cold'] as const
-/** Few names, so that two operators choose the same one. */
+/** The names of VMs. There are only a few, so that two operators sometimes choose the same name. */
 const NAMES = ['web', 'db', 'mail', 'wiki', 'git', 'chat', 'cache', 'proxy']
-/** Limits on removed peers: the others keep a majority, and their site has peers left. */
+/** Limits on removing peers, so that the remaining peers keep a majority and no site becomes empty. */
 const REMOVED_MAX = 1
 const SITE_PEERS_MIN = 3
 
@@ -59,7 +59,7 @@ function want(desk: Desk, wanted: 'running' | 'stopped', more: object): Typed | 
     : { params: { name, ...more }, answered: desk.acknowledged.wants(name, wanted) }
 }
 
-/** A command about a VM that changes neither where it runs nor whether it is meant to run. */
+/** Builds a command about a random VM that changes neither where the VM runs nor whether it is meant to run. */
 const about =
   (more: object) =>
   (desk: Desk): Typed | undefined => {
@@ -69,7 +69,7 @@ const about =
 
 const always = (params: object) => (): Typed => ({ params })
 
-/** Most of them leave a VM several hosts, so that moves stay frequent. */
+/** Returns random placement rules. Most rules leave a VM several hosts, so that moves stay frequent. */
 function drawRules({ cluster, dice }: Desk): Rules {
   const { name, site } = dice.pick(cluster.hosts).terms
   return dice.pick<Rules>([
@@ -82,7 +82,10 @@ function drawRules({ cluster, dice }: Desk): Rules {
   ])
 }
 
-/** What `peer drain --undo --move-back` asks after the drain has ended. */
+/**
+ * Moves drained VMs back to their host, with the requests that `peer drain --undo --move-back` sends after ending the
+ * drain.
+ */
 function moveBack({ cluster }: Desk, at: SimHost, to: string): void {
   cluster.ask<Answer<'peer.drained'>>(at, 'peer.drained', { name: to }, (drained) => {
     const names = drained.ok ? drained.value.vms.map(({ id }) => id) : []
@@ -118,7 +121,7 @@ const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'vm.start': { weight: 3, type: (desk) => want(desk, 'running', {}) },
   'vm.stop': { weight: 3, type: (desk) => want(desk, 'stopped', { kill: desk.dice.chance(0.2) }) },
-  // It starts a VM that is off.
+  // A restart also starts a VM that is off, so the VM is expected to run afterwards.
   'vm.restart': { weight: 0.5, type: (desk) => want(desk, 'running', { kill: true }) },
   'vm.reset': { weight: 0.2, type: about({}) },
   'vm.pause': { weight: 0.2, type: about({}) },
@@ -136,7 +139,8 @@ const COMMANDS: Partial<Record<Method, Command>> = {
       const name = pickVm(desk)
       if (name === undefined) return undefined
       desk.acknowledged.deletes(name)
-      // By its id, so that the seeds of earlier faults draw the same numbers as before.
+      // `force` is derived from the VM's id. Drawing a random number for it would change the runs of seeds that
+      // reproduce known faults.
       return { params: { name, force: /[0-9]$/.test(name) } }
     },
   },
@@ -219,7 +223,7 @@ const COMMANDS: Partial<Record<Method, Command>> = {
       return { params: { name, force: dice.chance(0.5) } }
     },
   },
-  // Always refused: every site keeps peers.
+  // `site.remove` is always refused, because every site still has peers.
   'site.remove': {
     weight: 0.1,
     type: ({ cluster, dice }) => ({
@@ -278,7 +282,7 @@ const COMMANDS: Partial<Record<Method, Command>> = {
 const ROWS = Object.entries(COMMANDS) as [Method, Command][]
 const WEIGHT = ROWS.reduce((sum, [, { weight }]) => sum + weight, 0)
 
-/** Types one command on a host whose peer runs. */
+/** Issues one random command on a random host whose peer is running. */
 export function typeOne(desk: Desk): void {
   const { cluster, dice } = desk
   const up = cluster.hosts.filter(({ running }) => running)

@@ -1,4 +1,7 @@
-/** What operators do by hand to one host, while the other hosts continue: recover a group, restore a snapshot, replace a peer. */
+/**
+ * The manual interventions of operators on one host, while the other hosts continue: recover a group, restore a
+ * snapshot, replace a peer.
+ */
 import { MESH_GROUP, siteGroupOf } from '../../../node/state/genesis.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { SimHost } from '../../host.ts'
@@ -21,7 +24,7 @@ const INTERVENTIONS: Record<string, Intervention> = {
   recover({ cluster, dice, moment }, { apart, rest, move }) {
     const group = move !== undefined && dice.chance(0.7) ? ownerOf(move) : pickGroup(dice)
     const both = dice.chance(0.3)
-    // Mostly not the destination, whose running peer remembers the move.
+    // The recovery mostly avoids the move's destination, whose running peer remembers the move.
     const others = apart.filter((host) => host !== move?.destination)
     const first = dice.pick(others.length > 0 && dice.chance(0.7) ? others : apart)
     byHand(first, (up) => first.recover(group(first), up))
@@ -45,9 +48,11 @@ const INTERVENTIONS: Record<string, Intervention> = {
     const host = dice.pick(apart)
     const backup = backups.get(host)
     if (backup === undefined || !host.isOutdated(backup.store)) return
-    // `peer replace` demands this when the peer had the only vote in a group.
+    // The replacement is sometimes followed by a recovery, which `peer replace` demands if the peer was a group's only
+    // voter.
     const isRecovered = dice.chance(0.3)
-    // VMs that only this host recorded, or that its group forgets, and that the backup lacks.
+    // VMs that the backup lacks may be lost if only this host recorded them, or if a recovery makes its group forget
+    // them.
     if (isAlone(host) || isRecovered)
       for (const vm of grantsOf(host)) if (!backup.grants.has(vm)) stage.acknowledged.loses(vm)
     if (dice.chance(0.5)) host.cutPower()
@@ -63,18 +68,21 @@ const INTERVENTIONS: Record<string, Intervention> = {
   },
 }
 
-/** Twice `recover`: most bugs need a recovery. */
+/** `recover` is listed twice to double its chance, because most bugs need a recovery. */
 const NAMES = ['recover', 'recover', 'restore', 'replace']
 
 export const pickIntervention = (dice: Random): Intervention | undefined => INTERVENTIONS[dice.pick(NAMES)]
 
-/** The mesh's group, or that of the host's site. */
+/** Chooses at random between the mesh's group and the site's group. Returns a function that names that group for a host. */
 function pickGroup(dice: Random): (host: SimHost) => string {
   const isMesh = dice.chance(0.5)
   return ({ terms }) => (isMesh ? MESH_GROUP : siteGroupOf({ siteName: terms.site }))
 }
 
-/** The group that decides about the move. */
+/**
+ * Returns a function that names the group that decides the move: the site's group for a move inside the host's site,
+ * otherwise the mesh's group.
+ */
 const ownerOf =
   ({ source, destination }: Move) =>
   ({ terms }: SimHost): string =>
@@ -101,6 +109,6 @@ function unlessRefused(run: () => void, refused: () => void): void {
 export const grantsOf = ({ node }: SimHost): Set<string> =>
   new Set(node?.context.vms.grants().map(({ vm }) => vm))
 
-/** The host is the only voter of its site's group, so no other host has that group's commits. */
+/** Returns whether the group of the host's site has only one voter, so that no other host need have the group's commits. */
 const isAlone = ({ node }: SimHost): boolean =>
   (node?.context.agreement.site.status().configuration.voters.length ?? 0) < 2

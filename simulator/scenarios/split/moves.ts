@@ -1,4 +1,4 @@
-/** Moves in progress, as both of their ends record them. */
+/** Finds the moves in progress, and derives their phases from both source and destination. */
 import { poll, type Routine } from '../../../node/base/routine.ts'
 import type { Cluster } from '../../cluster.ts'
 import type { SimHost } from '../../host.ts'
@@ -16,11 +16,14 @@ export type Move = {
   readonly destination: SimHost
 }
 
-/** Waits until some move is in that phase. Returns undefined after MOVE_WAIT_MS without one. */
+/**
+ * Waits until some move is in `phase`, and returns that move. Returns `undefined` if there is none within
+ * `MOVE_WAIT_MS`.
+ */
 export const awaitMove = (cluster: Cluster, phase: Phase): Routine<Move | undefined> =>
   poll(MOVE_WAIT_MS, () => movesOf(cluster).find((each) => phaseOf(each) === phase), POLL_MS)
 
-/** The moves that their sources record. */
+/** Returns the moves in progress, as their sources record them. */
 function movesOf({ hosts }: Cluster): Move[] {
   return hosts.flatMap((source) => {
     const { agreement, jobs } = source.node?.context ?? {}
@@ -36,7 +39,10 @@ function movesOf({ hosts }: Cluster): Move[] {
   })
 }
 
-/** `taking`: the destination has made the disks and takes the VM, or is about to. */
+/**
+ * Returns the phase of the source's job, or `taking` once the destination has made the disks and is taking the VM or
+ * about to.
+ */
 function phaseOf({ m, vm, source, destination }: Move): string {
   const phase = source.node?.context.jobs.get(m)?.phase ?? ''
   return phase === 'preparing' && destination.disks.has(vm) ? 'taking' : phase

@@ -1,4 +1,7 @@
-/** How the cut of the `split` scenario goes: by chance, or aimed at a situation that chance hardly ever reaches. */
+/**
+ * Plans the network cut of the `split` scenario: either at random, or aimed at a situation that random runs rarely
+ * reach.
+ */
 import { siteGroupOf } from '../../../node/state/genesis.ts'
 import type { SimHost } from '../../host.ts'
 import { byHand, grantsOf, type Intervention, pickIntervention } from './interventions.ts'
@@ -8,21 +11,24 @@ import type { Stage } from './stage.ts'
 type Plot = {
   /** The cut comes when a move is in this phase. */
   readonly phase: Phase
-  /** The hosts to cut off. */
+  /** Returns the hosts to cut off. */
   side(move: Move | undefined): SimHost[]
   /** The chance that the source's side cancels the move. */
   readonly cancelled: number
   intervention(): Intervention | undefined
 }
 
-/** Which seeds run each aimed plot. */
+/** The plots that aim at a rare situation. A seed runs a plot if `seed % every` equals `first`. */
 const AIMED = [
   { every: 8, first: 5, plot: withdrawnOffer },
   { every: 16, first: 11, plot: forcedCancel },
 ]
-/** By then the recovered peer is up, and the cut has not healed. */
+/** The delay before the forced cancel. By then the recovered peer is up, and the cut has not healed. */
 const FORCE_MS = 3_500
-/** So long that the destination is still making the disks when the group is recovered, up to 9.5 s after the cut. */
+/**
+ * The time that the destination needs to make the disks. It must still be busy when the group is recovered, up to 9.5 s
+ * after the cut.
+ */
 const PREPARE_MS = 11_000
 
 export const plotOf = (stage: Stage): Plot =>
@@ -36,8 +42,8 @@ const byChance = (stage: Stage): Plot => ({
 })
 
 /**
- * A destination holds an offer that its source withdraws. A host that was cut off with it then recovers their site's group, whose log still
- * has the move as intended.
+ * Returns a plot in which a destination holds an offer that its source withdraws. A host that was cut off with the
+ * destination then recovers their site's group, whose log still has the move as intended.
  */
 function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
   const [founder] = cluster.hosts
@@ -66,7 +72,10 @@ function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
   }
 }
 
-/** The source is cut off with its offer open, and recovers its site's group. No log there shows whether the VM was taken. */
+/**
+ * Returns a plot in which the source is cut off with its offer open, recovers its site's group, and cancels the move by
+ * force. No log on the source's side shows whether the VM was taken.
+ */
 function forcedCancel(stage: Stage): Plot {
   const { cluster } = stage
   return {
@@ -84,7 +93,10 @@ function forcedCancel(stage: Stage): Plot {
   }
 }
 
-/** The side to cut off: mostly the destination of the move with some other hosts; else a site, or any hosts. */
+/**
+ * Returns the hosts to cut off: mostly the move's destination with some other hosts, otherwise a whole site or random
+ * hosts.
+ */
 function chooseSide({ cluster, dice }: Stage, move: Move | undefined): SimHost[] {
   const { hosts } = cluster
   if (move !== undefined && dice.chance(0.75)) {

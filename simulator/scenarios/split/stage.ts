@@ -1,11 +1,11 @@
-/** What the parts of the `split` scenario share. */
+/** The state that the parts of the `split` scenario share. */
 import type { Desk } from './commands.ts'
 
 export type Stage = Desk & {
   readonly moment: (name: string) => void
   readonly isLong: boolean
-  /** VMs that `vm show` did not find at the end, with its error codes. */
+  /** The error code for each VM that `vm show` did not find at the end. */
   readonly unshown: Map<string, string>
-  /** No commands: most of a long cut is waiting. */
+  /** Whether the operators issue no commands, which is the case during most of a long cut. */
   isPaused: boolean
 }

@@ -1,4 +1,7 @@
-/** Placement under load, by the planner alone: a site plans for itself, so neither peers nor links are simulated. */
+/**
+ * The question `balance`: placement under load. Only the planner runs. Each site plans for itself, so neither peers nor
+ * links need to be simulated.
+ */
 import { losses, plan } from '../../../node/placement/planner/plan.ts'
 import { after, type Replay, replaying } from '../../../node/placement/planner/replay.ts'
 import type { Snapshot, SnapshotVm } from '../../../node/placement/planner/snapshot.ts'
@@ -15,13 +18,13 @@ import { LONG_RUNS, type Question } from '../question.ts'
 
 const AUTO = resolved({ mode: 'auto' })
 const SLEEP = resolved({ mode: 'auto', spare: true, sleep: true })
-/** The first day teaches the planner the load; the others show whether it comes to rest. */
+/** The planner learns the load on the first day. The other days show whether the placement becomes stable. */
 const DAYS = 3
-/** Twice the time between the rounds of a real leader, and a quarter of the work. */
+/** The interval between planning rounds. It is twice that of a real leader, which cuts the work to a quarter. */
 const STEP_MS = 600_000
 const STEPS_A_DAY = 86_400_000 / STEP_MS
 const USUAL = { load: 0.1, peak: 0.8, busyMinutes: 240 }
-/** Each value of a load differs from the file's by up to this share. */
+/** Each load sample differs from the value in the network file by up to this share. */
 const NOISE = 0.2
 
 export const BALANCE: Question = {
@@ -99,7 +102,7 @@ function study(site: PlannedSite, vms: readonly PlannedVm[], dice: Random) {
   }
 }
 
-/** One after the other, as `vm create` places them: before their load is known. */
+/** Places the VMs one after another, before their load is known, as `vm create` does. */
 function create({ cpus, memoryMiB, name, peers, witness }: PlannedSite, vms: readonly PlannedVm[]): Snapshot {
   const hosts = Array.from({ length: peers }, (_, at) => {
     const id = `${name}/${at + 1}`
@@ -161,7 +164,10 @@ function noteFigures(notes: Notes, results: readonly Result[]): void {
   } satisfies Notes['measures'])
 }
 
-/** The beginning of a sentence, and what each site adds to it. */
+/**
+ * The possible findings. Each key begins a sentence, and its function returns the names that one site adds to that
+ * sentence.
+ */
 const FINDINGS: Readonly<Record<string, (result: Result) => string | string[] | false>> = {
   'No host has room for these VMs, which are left out': ({ refused }) => refused,
   'Room for the loss of any host': ({ fatal, site }) => fatal.length === 0 && site.peers > 1 && site.name,

@@ -1,4 +1,4 @@
-/** The events that the file lists, in their order. Quiet time between them is cut short. */
+/** The question `events`: plays the events of the network file in order, and skips the quiet time between them. */
 import type { Outcome } from '../../../protocols/outcome.ts'
 import type { SimHost } from '../../host.ts'
 import { timeOf } from '../../plan/describe-plan.ts'
@@ -13,11 +13,11 @@ import { Traffic } from '../traffic.ts'
 import { seesAll, vmsDown } from '../watch.ts'
 import { IMAGE_TO_ALL } from './image-to-all.ts'
 
-/** An event is watched until the mesh has done what it does about it: at most so long, and so long after its last change. */
+/** After an event the mesh is watched until it has been stable for `CALM_MS`, but for at most `QUIET_MS`. */
 const QUIET_MS = 25_000
 const CALM_MS = 3_000
 const WELL_MS_MAX = 120_000
-/** From the end of the old process until the new one runs. */
+/** The time from the exit of a peer's old process until its new process runs. */
 const RESTART_MS = 4_000
 const POLL_MS = 250
 const LOOK_MS = 500
@@ -29,7 +29,7 @@ const MEASURES = [
   'upPeakShare',
 ] as const satisfies readonly MeasureKey[]
 
-/** A moment in the file's time at which something is done. */
+/** An action on the timeline of the network file, such as the start or the end of an event. */
 type Step = {
   readonly atMs: number
   readonly text: string
@@ -65,7 +65,7 @@ export const EVENTS: Question = {
         () => scene.world.nowMs >= endMs || isOver(),
         watchedMs + POLL_MS,
       )
-      // A mesh without a leader stays so until something changes.
+      // A mesh without a leader gets none before the next event, so the skipped time counts as leaderless too.
       const ms = without.longestMs + (hasLeader(scene) ? 0 : gapMs - watchedMs)
       longestMs = Math.max(longestMs, ms)
       const down = vmsDown(scene).length
@@ -79,7 +79,10 @@ export const EVENTS: Question = {
   },
 }
 
-/** Whether the mesh has known for a while which peers are there, and all its VMs run that can. */
+/**
+ * Returns a predicate that is true once, for `CALM_MS`, the mesh has known which peers are reachable and the number of
+ * VMs that are down has not changed.
+ */
 function calm(scene: Scene): () => boolean {
   let sinceMs = scene.world.nowMs
   let [lookMs, down] = [sinceMs, -1]
@@ -135,7 +138,7 @@ function stepsOf({ atMs, forMs, kind, target, to }: PlannedEvent): Step[] {
   }
 }
 
-/** `hq` or `hq/2`. */
+/** Returns the hosts that `target` names: a whole site such as `hq`, or one host such as `hq/2`. */
 function hostsOf(scene: Scene, target: string): SimHost[] {
   const [site = '', peer] = target.split('/')
   const hosts = scene.cluster.hostsOf(site)
@@ -157,7 +160,7 @@ function cut(scene: Scene, target: string, isCut: boolean): void {
   }
 }
 
-/** Beside the mesh, as the question about images does it. */
+/** Simulates the download of an image separately from the mesh, by running the question `image-to-all`. */
 function pull(scene: Scene, notes: Notes, target: string): void {
   if (!('simulate' in IMAGE_TO_ALL)) return
   const apart = new Notes({ nowMs: 0 })
@@ -180,7 +183,10 @@ function move(scene: Scene, notes: Notes, target: string, to: string): void {
   })
 }
 
-/** Simulated guests have no memory to send. */
+/**
+ * Returns a sentence that estimates the time to send the VM's memory. It is calculated because simulated guests have no
+ * memory to send.
+ */
 function memoryText({ sites, vms }: MeshPlan, target: string, to: string): string {
   const vm = vms.find(({ name, site }) => `${site}/${name}` === target)
   const [from, there] = [vm?.site, to].map((name) => sites.find((site) => site.name === name))

@@ -1,4 +1,4 @@
-/** Nothing happens: what the mesh costs the links. */
+/** The question `idle`: measures the traffic of a mesh in which nothing happens. */
 import { PURPOSES } from '../../../protocols/traffic.ts'
 import { type MeasureKey, monthKeyOf } from '../measures.ts'
 import type { Question } from '../question.ts'
@@ -6,9 +6,9 @@ import { Traffic } from '../traffic.ts'
 import { meshLeader } from '../watch.ts'
 import { KEEP_ALIVE_MS } from '../../../protocols/limits.ts'
 
-/** Until the leader has all answers of peers that have started. */
+/** The wait before the measurement, so that the leader has all answers from the peers that have just started. */
 const SETTLED_MS = 30_000
-/** Each standing connection is pinged once. */
+/** The duration of the measurement, in which each standing connection is pinged once. */
 const IDLE_MS = KEEP_ALIVE_MS
 const MEASURES = [
   'upTypicalKbit',

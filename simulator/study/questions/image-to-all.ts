@@ -1,6 +1,6 @@
 /**
- * Every site downloads one image at the same time. Only the download is simulated, by the product's own rules for swarms:
- * whole peers would take minutes for each seed, and tell the same.
+ * The question `image-to-all`: every site downloads one image at the same time. Only the download is simulated, by the
+ * product's own rules for swarms: complete peers would take minutes for each seed, and give the same result.
  */
 import type { PlannedImage, MeshPlan } from '../../plan/mesh-plan.ts'
 import { fluidBound } from '../../swarm/fluid-bound.ts'
@@ -11,14 +11,15 @@ import type { Question } from '../question.ts'
 
 const { chunkBytes } = SETTING
 /**
- * Of all sites together. The rest of a large image follows at the pace that the swarm has by then, some per cent above the least
- * that the links allow (docs/internals/decisions/0007-swarm.md).
+ * The budget of simulated chunk transfers, for all sites together. The rest of a large image is extrapolated at the
+ * swarm's steady pace, which takes a few per cent longer than the minimum that the links allow
+ * (docs/internals/decisions/0007-swarm.md).
  */
 const TRANSFERS_MAX = 10_240
 const CHUNKS = { min: 64, max: 512 }
 const PACE = 1.05
 const STEP_S = 1
-/** From there on one connection may not fill its link. */
+/** The packet loss from which the report warns, because a single connection may then not fill its link. */
 const LOSS_NOTED = 0.005
 const MEASURES = [
   'allSitesS',
@@ -71,7 +72,7 @@ export const IMAGE_TO_ALL: Question = {
         receivers: receivers.map((each) => ({ ...each, lacksBytes: of })),
       })
     const restMs = Math.max(0, PACE * (boundMs(bytes) - boundMs(chunks * chunkBytes)))
-    // A site that was ahead by then stays ahead.
+    // The extrapolated time is added in proportion, so a site that was ahead in the simulated part stays ahead.
     const lastMs = Math.max(...doneMs)
     const times = doneMs
       .toSorted((a, b) => a - b)
@@ -98,7 +99,7 @@ export const IMAGE_TO_ALL: Question = {
   },
 }
 
-/** What holds the download up, and what was left out. */
+/** Adds findings that name the download's bottleneck, and say what the simulation left out. */
 function explain(
   { loss, sites }: MeshPlan,
   { bytes, name, site }: PlannedImage,
@@ -123,7 +124,10 @@ function explain(
     finding('Packets that are lost are not counted here: on such links a download may take longer.')
 }
 
-/** A file without images: one of 1 GiB at the first site. */
+/**
+ * Returns the image that `target` names, or the first image. A file without images gets an image of 1 GiB at the first
+ * site.
+ */
 const imageOf = ({ images, sites }: MeshPlan, target: string | undefined): PlannedImage =>
   images.find(({ name }) => target === undefined || name === target) ?? {
     name: 'an image of 1 GiB',
@@ -131,7 +135,7 @@ const imageOf = ({ images, sites }: MeshPlan, target: string | undefined): Plann
     site: sites[0]?.name ?? '',
   }
 
-/** One way, of the pair in the middle. */
+/** Returns the median one-way delay over all pairs of sites. */
 function delayOf({ roundTripMs }: MeshPlan): number {
   const all = roundTripMs.flatMap((row, a) => row.slice(a + 1)).toSorted((a, b) => a - b)
   return (all[Math.floor(all.length / 2)] ?? 0) / 2

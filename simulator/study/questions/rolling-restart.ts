@@ -1,4 +1,4 @@
-/** `godwit peer restart` is typed at every host in the same moment, as after an upgrade. */
+/** The question `rolling-restart`: `godwit peer restart` is run on every host at the same moment, as after an upgrade. */
 import { Restart } from '../../../node/cluster/peers/restart.ts'
 import { random } from '../../random.ts'
 import { hasLeader, longestWithout } from '../course.ts'
@@ -7,7 +7,7 @@ import { LONG_RUNS, type Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
 import { vmsDown } from '../watch.ts'
 
-/** From the end of the old process until the new one runs. */
+/** The time from the exit of a peer's old process until its new process runs. */
 const DOWN_MS = 4_000
 const HOUR_MS = 3_600_000
 const RESTART_MS_MAX = 600_000

@@ -1,4 +1,7 @@
-/** A broken and a good revision go out while a tenth of the sites are cut off. */
+/**
+ * The question `rollout`: a broken and a good revision of a fleet are rolled out while a tenth of the sites are cut
+ * off.
+ */
 import { listed } from '../../../node/base/text.ts'
 import type { MeasureKey } from '../measures.ts'
 import { LONG_RUNS, type Question } from '../question.ts'

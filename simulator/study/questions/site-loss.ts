@@ -1,4 +1,4 @@
-/** A whole site loses power, and returns later. */
+/** The question `site-loss`: a whole site loses power, and returns later. */
 import { outage, OUTAGE_MEASURES } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { whyNoTarget } from '../victims.ts'
