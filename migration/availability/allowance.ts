@@ -1,4 +1,4 @@
-/** How much of one resource each peer may ask for: a token bucket for each peer that asked recently. */
+/** Limits how much of one resource each peer may request, with a token bucket for each peer that asked recently. */
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Bucket, bucket, isFull, takeWhole } from '../../protocols/rate/bucket.ts'
 
@@ -12,12 +12,12 @@ export class Allowance {
     this.#burstMs = atOnce / this.#perMs
   }
 
-  /** Peers that are remembered. */
+  /** The number of peers that have a bucket. */
   get size(): number {
     return this.#buckets.size
   }
 
-  /** False when the peer has asked for too much; then nothing is counted. */
+  /** Takes `amount` from the peer's bucket. Returns false, and takes nothing, if the bucket holds too little. */
   take(peer: PeerId, amount: number, nowMs: number): boolean {
     for (const [each, known] of this.#buckets) if (isFull(known, nowMs)) this.#buckets.delete(each)
     const own = this.#buckets.get(peer) ?? bucket(this.#perMs, this.#burstMs)

@@ -36,7 +36,10 @@ export type AvailabilityPorts = {
   readonly chunks: Pick<ChunkStore, 'sizes'>
   readonly manifests: Pick<ManifestStore, 'get'>
   readonly clock: Clock
-  /** As of the swarm. Any other peer is told that nothing is held. */
+  /**
+   * Whether a peer may read an image, by the same rule as in the swarm. A peer that may not is told that nothing is
+   * held.
+   */
   readonly mayRead?: (peer: PeerId, image?: ImageId) => boolean
 }
 
@@ -49,7 +52,7 @@ export function answerAvailability({
   clock,
   mayRead = () => true,
 }: AvailabilityPorts): void {
-  // Counted in chunks to look up.
+  // The unit of the allowance is one chunk to look up.
   const allowance = new Allowance({
     atOnce: AVAILABILITY_CHUNKS_AT_ONCE,
     perSecond: AVAILABILITY_CHUNKS_PER_SECOND,

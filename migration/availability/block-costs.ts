@@ -1,6 +1,6 @@
 /**
- * Estimates the bytes that a transfer by blocks (decision 13) would take from one source. It runs the steps of
- * a download, with the same bases, fingerprints, batches and dictionaries, but the source sends only the size of the
+ * Estimates the bytes that a transfer by blocks (decision 13) would take from one source. It runs the steps of a
+ * download, with the same bases, fingerprints, batches and dictionaries, but the source sends only the size of the
  * blocks (protocols/swarm/cost-messages.ts).
  *
  *   sketch ──▶ bases ──▶ fingerprints, batch by batch ──▶ speed of the link ──▶ size of each batch of blocks ──▶ done
@@ -9,8 +9,8 @@
  * Bounds: COST_WINDOWS_MAX batches of fingerprints, and `withinMs`, half of it for fingerprints. Beyond that, the
  * chunks that were asked about are spread evenly over the image and represent the others.
  *
- * The estimate for a move must be quick, whatever the size of the disk. It asks about SAMPLE.chunks only, at the usual level of zstd, and
- * leaves the link to its caller.
+ * The estimate for a move must be quick, whatever the size of the disk. It asks about SAMPLE.chunks only, at the usual
+ * level of zstd, and does not measure the link, which its caller takes into account.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -53,9 +53,12 @@ const WHOLE: BlockCost = {
   atMost: 0,
   askedBytes: 0,
 }
-/** The part of the missing blocks that is sent as a sample, to measure the link. */
+/** The size of the sample that measures the link's speed, as a fraction of the bytes of the missing blocks. */
 const SAMPLE_SHARE = 1 / 128
-/** 32 MiB of usual chunks take a slow source about a second. They are taken in short runs, because neighbours compress better together. */
+/**
+ * The sample for the estimate of a move. 128 chunks of the usual size are 32 MiB, which take a slow source about a
+ * second. The chunks are picked in short runs, because neighbours compress better together.
+ */
 const SAMPLE = { chunks: 128, run: 2 }
 
 type Asked = {
@@ -83,7 +86,7 @@ export function costByBlocks(
   })
 }
 
-/** At most SAMPLE.chunks of these chunks, spread evenly over all of them. */
+/** Returns at most SAMPLE.chunks of the given chunks, spread evenly over the list. */
 function sampleOf(indexes: readonly number[]): readonly number[] {
   if (indexes.length <= SAMPLE.chunks) return indexes
   const runs = SAMPLE.chunks / SAMPLE.run
@@ -106,7 +109,10 @@ class BlockCostEstimate {
     this.#bases = new Bases(ports, manifest)
   }
 
-  /** `untilMs`: the deadline for fingerprints; the rest may take until the channel closes. */
+  /**
+   * Estimates the cost of the given chunks. `untilMs` is the deadline for fingerprints. The later steps may run until
+   * the channel closes.
+   */
   run(indexes: readonly number[], untilMs: number, done: (cost: BlockCost) => void): void {
     const unknown = { ...WHOLE, atMost: indexes.length }
     const windows = this.#isForMove
@@ -122,7 +128,8 @@ class BlockCostEstimate {
           (sum, each) => sum + literalBytes(each.plan.lacking, each.chunkBytes),
           0,
         )
-        // A download exchanges everything but the sample as well.
+        // A real download would exchange the same messages except the speed sample, so the sample's bytes are counted
+        // separately.
         const askedBytes = this.#channel.wireBytes()
         this.#measureLink(lacking * scale, (bytesPerS) => {
           const sampleBytes = this.#channel.wireBytes() - askedBytes
@@ -137,7 +144,7 @@ class BlockCostEstimate {
     })
   }
 
-  /** In the same batches as a download: a small one first. */
+  /** Splits the chunks into the same batches of fingerprints as a download does. The first batch is small. */
   #windowsOf(indexes: readonly number[]): number[][] {
     const windows = [windowFrom(this.#manifest, indexes.slice(0, LEND_CHUNKS_MIN))]
     for (let at = windows[0]?.length ?? 0; at < indexes.length; at += windows.at(-1)?.length ?? 1)
@@ -145,11 +152,14 @@ class BlockCostEstimate {
     return windows
   }
 
-  /** `found` is undefined when the source cannot tell. */
+  /**
+   * Looks for local images that are similar to the wanted image. `found` is undefined if the source gives no usable
+   * answer.
+   */
   #findBases(first: readonly number[], done: (found: boolean | undefined) => void): void {
     this.#channel.ask({ kind: 'of', image: this.#manifest.image }, (answer) => {
       if (answer?.kind !== 'sketch') return done(undefined)
-      // It has no sketch of the image: one is made from the first fingerprints.
+      // The source has no sketch of the image, so this peer makes a sketch from the first fingerprints.
       if (answer.data.length === 0)
         return this.#print(first, (_, prints) =>
           prints.length === 0 ? done(undefined) : this.#bases.findByPrints(prints, done),
@@ -199,7 +209,10 @@ class BlockCostEstimate {
     this.#channel.ask({ kind: 'prints-of', indexes: [...window] }, receive)
   }
 
-  /** Measures the speed of the link; 0 when so little is missing that a download would not measure it. */
+  /**
+   * Measures the speed of the link. The result is 0 if so little is missing that a download would not measure the
+   * speed.
+   */
   #measureLink(lacking: number, done: (bytesPerS: number) => void): void {
     if (this.#isForMove || lacking < RATE_BYTES_MIN) return done(0)
     const bytes = Math.min(COST_SAMPLE_BYTES_MAX, Math.round(lacking * SAMPLE_SHARE))
@@ -207,7 +220,7 @@ class BlockCostEstimate {
     let isFirst = true
     const receive = (answer: CostAnswer | undefined): void => {
       if (answer?.kind !== 'sample') return done(0)
-      // TCP starts slowly, so only the second half counts.
+      // Only the second half of the sample counts, because of TCP's slow start.
       if (answer.left <= bytes / 2) {
         linkRate.addPart(isFirst, answer.data.length, this.#ports.clock.nowMs())
         isFirst = false

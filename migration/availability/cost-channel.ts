@@ -10,7 +10,7 @@ import {
 } from '../../protocols/swarm/cost-messages.ts'
 import type { Channel, Transport } from '../../protocols/transport.ts'
 
-/** Undefined when there is no answer: the time is up, the peer is gone, or the answer was malformed. */
+/** Receives an answer, or undefined if the time is up, the peer is gone, or the answer was malformed. */
 type OnAnswer = (answer: CostAnswer | undefined) => void
 
 export class CostChannel {
@@ -18,7 +18,10 @@ export class CostChannel {
   #onAnswer: OnAnswer | undefined
   #closed = false
 
-  /** `done` gets undefined when the peer cannot be reached, or its version does not support the protocol. */
+  /**
+   * Opens a channel to the peer. `done` gets undefined when the peer cannot be reached, or its version does not support
+   * the protocol.
+   */
   static open(
     { clock, transport }: { readonly clock: Clock; readonly transport: Pick<Transport, 'open'> },
     peer: PeerId,
@@ -61,7 +64,7 @@ export class CostChannel {
     else this.#onAnswer = onAnswer
   }
 
-  /** The traffic in both directions so far. */
+  /** Returns the bytes sent and received so far. */
   wireBytes(): number {
     return this.#channel.sentBytes() + this.#channel.receivedBytes()
   }

@@ -20,22 +20,28 @@ import { type Class, classify, type Holder, type Link, linksOf, type Measured, w
 import { asMissing, type Candidate, survey } from './survey.ts'
 
 export type CostEstimate = {
-  /** Chunks to fetch, each content once, and the size of their content. */
+  /** The number of distinct chunks to fetch. `contentBytes` is their uncompressed size. */
   readonly chunks: number
   readonly contentBytes: number
-  /** Their size as they are stored, as far as a reachable peer holds them. */
+  /** The stored size of the chunks to fetch, counting only chunks that a reachable peer holds. */
   readonly frameBytes: number
-  /** Of the chunks, those of which only blocks are sent, as similar images are held here (decision 13). */
+  /** The number of chunks of which only some blocks are sent, because this peer holds similar images (decision 13). */
   readonly blockChunks: number
-  /** Of these, those that no source was asked about in time: they count like the others. */
+  /**
+   * The number of `blockChunks` that no source was asked about in time. Their cost is extrapolated from the measured
+   * chunks.
+   */
   readonly guessedChunks: number
-  /** Chunks that count as whole and might need fewer bytes: their source did not tell, or the link is fast. */
+  /**
+   * The number of chunks that are counted at full size but might need fewer bytes, because their source gave no
+   * estimate or the link is fast.
+   */
   readonly atMostChunks: number
   /** The traffic of the download, in both directions. */
   readonly wireBytes: number
-  /** The traffic of the estimate for blocks. */
+  /** The traffic that was spent on estimating the cost of blocks. */
   readonly askedBytes: number
-  /** Of the chunks, those that no reachable peer holds. */
+  /** The number of missing chunks that no reachable peer holds. */
   readonly nowhere: number
   readonly links: readonly Link[]
   readonly silent: readonly PeerId[]
@@ -46,19 +52,31 @@ export type CostEstimatePorts = {
   readonly transport: Pick<Transport, 'open' | 'request'>
   readonly chunks: Pick<ChunkStore, 'has' | 'read'>
   readonly manifests: Pick<ManifestStore, 'get'>
-  /** As for a download; without it all chunks are sent whole. */
+  /**
+   * The ports for transfers by blocks, as a download gets them. Without them, the estimate assumes that all chunks are
+   * sent whole.
+   */
   readonly blocks?: Blocks
   readonly dice: () => number
   readonly clock: Clock
-  /** Blocks are estimated from a sample, and as if the link were slow (block-costs.ts). */
+  /** If true, the cost of blocks is estimated from a sample, and as if the link were slow (block-costs.ts). */
   readonly isForMove?: boolean
 }
 
-/** A terabyte is 64 sections, which a remote peer answers one after the other. */
+/**
+ * The timeout of the survey of holders. An image of a terabyte has 64 sections, which a remote peer answers one after
+ * the other.
+ */
 const SURVEY_MS = 20_000
-/** Requests for the size of a part of a holder's chunks; for further parts the mean of all its chunks is used. */
+/**
+ * The most subsets of chunks whose stored size is requested from their holders. Further subsets are estimated from the
+ * holder's mean chunk size.
+ */
 const MEASURED_MAX = 64
-/** Of these at once: a source answers AVAILABILITY_IN_PROGRESS_MAX for all peers together. */
+/**
+ * The number of concurrent size requests. A source serves only AVAILABILITY_IN_PROGRESS_MAX requests at once, for all
+ * peers together.
+ */
 const AT_ONCE = 4
 /** How long the forecast of a move waits for this peer's block lists. Older images with a list are nearly as good. */
 const MOVE_LISTING_MS = 1_000
@@ -71,7 +89,7 @@ export function estimateCost(
 ): void {
   missingOf(manifest, ports.chunks, (outcome) => {
     if (!outcome.ok) return done(outcome)
-    // Eight bytes a chunk, during the estimate.
+    // This array takes eight bytes for each missing chunk, but lives only during the estimate.
     const needed = [...outcome.value]
     const terms = { ...ports, exact: true, withinMs: SURVEY_MS }
     survey(terms, asMissing(manifest, needed), candidates, ({ holders, silent, unable }) => {
@@ -99,7 +117,7 @@ export function estimateCost(
   })
 }
 
-/** Chunks of a class whose size one holder knows. */
+/** The chunks of a `Class` whose stored size one particular holder can report. */
 type Part = {
   readonly of: Class
   readonly holder: Holder
@@ -107,7 +125,7 @@ type Part = {
   frameBytes: number
 }
 
-/** Finds the stored size of each part. It is known already where the part is all that its holder has. */
+/** Finds the stored size of each part. If a part is all that its holder has, the survey has reported the size already. */
 function measure(
   ports: CostEstimatePorts,
   manifest: Manifest,
@@ -137,8 +155,8 @@ type Costs = { readonly costs: readonly Measured[] } & Pick<
 >
 
 /**
- * The traffic for each part: whole chunks, or blocks where the source is at another site and similar images are held
- * here.
+ * Estimates the traffic for each part. A part is sent as whole chunks, or as blocks if the source is at another site
+ * and similar images are held here.
  */
 function costOf(
   ports: CostEstimatePorts,
@@ -185,7 +203,7 @@ function costsOf(manifest: Manifest, parts: readonly Part[], byBlocks: ReadonlyM
 const contentBytes = (manifest: Manifest, indexes: readonly number[]): number =>
   indexes.reduce((sum, index) => sum + chunkLength(manifest, index), 0)
 
-/** The stored size of these chunks at a holder, asked section by section. */
+/** Asks a holder, section by section, for the total stored size of the given chunks. */
 function storedBytesOf(
   transport: CostEstimatePorts['transport'],
   { image }: Manifest,

@@ -23,24 +23,30 @@ type Known = { state: 'asked' | 'holds' | 'none' | 'unable'; atMs: number }
 export type DigestOptions = {
   readonly transport: Pick<Transport, 'request'>
   readonly clock: Clock
-  /** Answers after their end are dropped. */
+  /** The tasks of the download. Answers that arrive after these tasks have stopped are dropped. */
   readonly tasks: Tasks
-  /** The ids of a sample of the missing chunks; empty when none are missing. */
+  /** Returns the ids of a sample of the missing chunks. The result is empty if no chunk is missing. */
   readonly sample: () => Uint8Array
-  /** Called for a peer that holds missing chunks, or cannot tell: it should get a channel and the list. */
+  /**
+   * Called for a peer that holds missing chunks, or does not support the request. The download should open a channel to
+   * that peer and send it the list of missing ids.
+   */
   readonly worth: (peer: PeerId) => void
 }
 
 export class Digest {
   readonly #options: DigestOptions
-  /** Bounded by the number of peers that a download knows. */
+  /** The state of the last request to each peer. The map is bounded by the number of peers that a download knows. */
   readonly #known = new Map<PeerId, Known>()
 
   constructor(options: DigestOptions) {
     this.#options = options
   }
 
-  /** Asks the peer, unless its last answer is recent; calls `worth` at once if it is known to hold chunks. */
+  /**
+   * Asks the peer about a sample of the missing chunks, unless it was asked recently. Calls `worth` at once if the peer
+   * is known to hold missing chunks.
+   */
   ask(peer: PeerId): void {
     const { clock, sample, tasks, transport, worth } = this.#options
     const nowMs = clock.nowMs()

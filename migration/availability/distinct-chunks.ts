@@ -6,21 +6,24 @@
 import type { ChunkId } from '../../protocols/ids.ts'
 
 const SLOTS_MIN = 1_024
-/** In a fuller table, look-ups become slow. */
+/** The load factor above which the table grows, because look-ups become slow. */
 const LOAD_MAX = 0.7
 
 export class DistinctChunks {
   readonly #idAt: (index: number) => ChunkId | undefined
-  /** Two words a slot: the index plus one, or 0 where it is free, and 32 bits of the id. */
+  /** Each slot has two words: the chunk's index plus one (0 in a free slot), and 32 bits of the chunk's id. */
   #table = new Uint32Array(SLOTS_MIN * 2)
   #size = 0
 
-  /** `idAt`: the id of a chunk that was added. */
+  /** `idAt` returns the id of a chunk that was added earlier. */
   constructor(idAt: (index: number) => ChunkId | undefined) {
     this.#idAt = idAt
   }
 
-  /** False when a chunk with the same content was added before. @throws what `idAt` throws. */
+  /**
+   * Adds a chunk. Returns false if a chunk with the same content was added before.
+   * @throws any error of `idAt`.
+   */
   add(index: number, id: ChunkId): boolean {
     const word = wordOf(id)
     const slot = this.#slotOf(word, (other) => this.#idAt(other) === id)
@@ -54,5 +57,5 @@ export class DistinctChunks {
   }
 }
 
-/** Ids are hashes, so any of their bits will do. */
+/** Returns 32 bits of the id. Ids are hashes, so any of their bits are evenly distributed. */
 const wordOf = (id: ChunkId): number => Number.parseInt(id.slice(16, 24), 16)

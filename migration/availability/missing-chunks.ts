@@ -1,4 +1,7 @@
-/** Finds the chunks of an image that are not held: each content once, by its first index, without chunks of zeros. */
+/**
+ * Finds the chunks of an image that this peer lacks. Chunks with equal content are listed once, by their first index.
+ * Chunks of zeros are left out.
+ */
 import { failureOf } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -9,10 +12,13 @@ import { chunkAt, chunkCount, type Manifest, nextContent, pauseAfter } from '../
 import { GROUP_CHUNKS } from '../../storage/images/merkle.ts'
 import { DistinctChunks } from './distinct-chunks.ts'
 
-/** Ids in one look-up, so that other users of the store do not wait long. */
+/** The most ids in one look-up, so that other users of the chunk store do not wait long. */
 export const LOOKUP_IDS = 4_096
 
-/** One bit for each chunk: for an image that is missing completely, a list would take 64 times as much memory. */
+/**
+ * A set of missing chunks, as a bitmap. For an image that is missing completely, a list would take 64 times as much
+ * memory.
+ */
 export class Missing {
   readonly #bits: Uint8Array
   count = 0
@@ -26,7 +32,7 @@ export class Missing {
     this.count++
   }
 
-  /** The indexes, in order. */
+  /** Yields the indexes of the missing chunks in ascending order. */
   *[Symbol.iterator](): Generator<number> {
     for (let byte = 0; byte < this.#bits.length; byte++) {
       if (this.#bits[byte] === 0) continue
@@ -36,7 +42,7 @@ export class Missing {
 }
 
 /**
- * Fails with DATA_CORRUPT when a manifest is damaged.
+ * Finds the chunks of the image that the store lacks. Fails with DATA_CORRUPT when a manifest is damaged.
  *
  * @param complete An image of the same size that is held completely: only the chunks that differ from it are looked up.
  */
@@ -85,7 +91,7 @@ export function missingOf(
   ask(0)
 }
 
-/** Reports an exception through `done`; true when there was none. */
+/** Calls `run` and reports an exception through `done`. Returns true if `run` did not throw. */
 function guarded(done: Done<never>, run: () => void): boolean {
   try {
     run()

@@ -13,18 +13,21 @@ import { isSet } from '../../protocols/swarm/have-map.ts'
 export type Holder = {
   readonly peer: PeerId
   readonly site: string
-  /** Whether it is at this peer's site. */
+  /** Whether the holder is at this peer's site. */
   readonly isSameSite: boolean
-  /** Whether it has the manifest. If not, it was asked by chunk ids, and a download sends it a list of them. */
+  /**
+   * Whether the holder has the image's manifest. If not, the survey asked it by chunk ids, and a download sends it a
+   * list of ids.
+   */
   readonly knows: boolean
-  /** One bit for each chunk of the image: the missing chunks that it holds. */
+  /** A bitmap over the image's chunks that marks the missing chunks that the holder has. */
   readonly have: Uint8Array
-  /** The number of these chunks, and their stored size. */
+  /** The number of missing chunks that the holder has. `frameBytes` is their stored size. */
   readonly held: number
   readonly frameBytes: number
 }
 
-/** Chunks that the same sites hold, by the holder that can tell their size. */
+/** The chunks that are held by the same set of sites, grouped by a holder that can report their size. */
 export type Class = {
   readonly isSameSite: boolean
   readonly sites: readonly string[]
@@ -35,11 +38,11 @@ export type Class = {
 /** The traffic with one site; `image pull --dry-run --json` prints these fields. */
 export type Link = {
   readonly site: string
-  /** Whether it is this peer's site. */
+  /** Whether `site` is this peer's own site. */
   readonly near: boolean
   readonly peers: number
   readonly chunks: number
-  /** Of them, those of which only blocks are sent. */
+  /** The number of chunks of which only some blocks are sent. */
   readonly blockChunks: number
   /** The expected traffic in both directions, its minimum and its maximum. */
   readonly wireBytes: number
@@ -47,7 +50,7 @@ export type Link = {
   readonly wireBytesMax: number
 }
 
-/** Other sites that are told apart, one bit each; further ones count as the last. */
+/** The most remote sites that get their own bit in a mask. Further sites share the last bit. */
 const SITES_MAX = 30
 
 export function classify(
@@ -90,7 +93,7 @@ export function classify(
 /** The traffic for the chunks of a class, and how many of them are sent as blocks. */
 export type Measured = { readonly of: Class; readonly wireBytes: number; readonly blockChunks: number }
 
-/** The traffic for chunks that are sent whole. */
+/** Returns the traffic for chunks that are sent whole. */
 export const wholeBytes = (chunks: number, frameBytes: number): number => frameBytes + chunks * PER_CHUNK
 
 export function linksOf(
@@ -129,14 +132,14 @@ export function linksOf(
   return links.toSorted((a, b) => Number(b.near) - Number(a.near) || b.wireBytes - a.wireBytes)
 }
 
-/** For each chunk: the length and head of its frame, and its index in the request. */
+/** The overhead of each chunk in bytes: the length and head of its frame, and its index in the request. */
 const PER_CHUNK = 4 + 13 + 5
-/** `hello`, and the heads of a few maps, requests and announcements. */
+/** The fixed overhead of each source: `hello`, and the heads of a few maps, requests and announcements. */
 const MESSAGE_BYTES = 600
-/** An index in `have-more`. */
+/** The size of one chunk index in a `have-more` message. */
 const INDEX_BYTES = 5
 
-/** The traffic with a source, without chunks (protocols/swarm/messages.ts). */
+/** Returns the bytes of the control messages that a download exchanges with one source (protocols/swarm/messages.ts). */
 function messageBytes({ held, knows }: Holder, chunks: number, needed: number): number {
   if (!knows) return MESSAGE_BYTES + 32 * Math.min(needed, LISTED_CHUNKS_MAX)
   const maps = Math.ceil(chunks / HAVE_SECTION_CHUNKS) * 64 + chunks / 8

@@ -17,7 +17,10 @@ type Requests = Pick<Transport, 'request'>
 export type ImageAnswer = Extract<AvailabilityAnswer, { kind: 'image' | 'unknown' }>
 export type ChunksAnswer = Extract<AvailabilityAnswer, { kind: 'chunks' }>
 
-/** Fails with UNSUPPORTED if the peer's version does not know the request. */
+/**
+ * Asks which chunks of a section of an image the peer holds. Fails with UNSUPPORTED if the peer's version does not know
+ * the request.
+ */
 export function askImage(
   transport: Requests,
   peer: PeerId,
@@ -39,7 +42,7 @@ export function askImage(
   })
 }
 
-/** `hashes`: at most AVAILABILITY_SAMPLE_MAX ids of 32 bytes. */
+/** Asks which of the given chunks the peer holds. `hashes` has at most AVAILABILITY_SAMPLE_MAX ids of 32 bytes. */
 export function askChunks(
   transport: Requests,
   peer: PeerId,
@@ -57,8 +60,8 @@ export function askChunks(
 }
 
 /**
- * The ids of some of these chunks: all, or a random one from each of `most` equal sections. Chunks without an id are
- * left out.
+ * Returns the ids of a sample of the given chunks. If there are more than `most`, it picks one chunk at random from
+ * each of `most` equal sections. Chunks without an id are left out.
  */
 export function sampleOf(
   idAt: (index: number) => ChunkId | undefined,

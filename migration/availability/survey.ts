@@ -24,23 +24,23 @@ export type Candidate = {
   readonly peer: PeerId
   readonly site: string
   readonly isSameSite: boolean
-  /** It may not have all that this host has, so it is told no ids of chunks. */
+  /** Set if the peer is not allowed to read everything that this host stores. Such a peer is not sent any chunk ids. */
   readonly isStranger?: true
 }
 
 export type Surveyed = {
   readonly holders: readonly Holder[]
-  /** Did not answer in time, or was too busy. */
+  /** The peers that did not answer in time, or were too busy. */
   readonly silent: readonly PeerId[]
-  /** Their version does not know the request. */
+  /** The peers whose version does not support the request. */
   readonly unable: readonly PeerId[]
 }
 
 export type Missing = {
   readonly manifest: Manifest
-  /** The indexes, in order. */
+  /** The indexes of the missing chunks, in ascending order. */
   readonly needed: readonly number[]
-  /** The same as one bit for each chunk of the image. */
+  /** The missing chunks as a bitmap over all chunks of the image. */
   readonly bits: Uint8Array
 }
 
@@ -57,13 +57,16 @@ export type SurveyTerms = {
   readonly transport: Requests
   readonly clock: Clock
   readonly dice: () => number
-  /** Asks peers without the manifest about every chunk id; otherwise a sample represents them. */
+  /**
+   * If true, peers without the manifest are asked about every chunk id. Otherwise their holdings are extrapolated from
+   * a sample.
+   */
   readonly exact: boolean
-  /** A peer that has not answered completely by then counts as silent. */
+  /** The timeout of the survey. A peer that has not answered completely within it counts as silent. */
   readonly withinMs: number
 }
 
-/** The holders are in the order of `candidates`. */
+/** Asks all candidates which of the missing chunks they hold. The holders are returned in the order of `candidates`. */
 export const survey = (
   terms: SurveyTerms,
   missing: Missing,
@@ -73,8 +76,8 @@ export const survey = (
   gather(terms, candidates, (candidate, answered) => askOne(terms, missing, candidate, answered), done)
 
 /**
- * The same for an image without its manifest: all chunks are asked about. `content`: the number of chunks that are not
- * all zeros.
+ * Surveys an image whose manifest this peer lacks, by asking about all of its chunks. In the result, `content` is the
+ * number of chunks that are not all zeros.
  */
 export function surveyUnseen(
   terms: SurveyTerms,
@@ -145,7 +148,7 @@ function gather(
   all(candidates, askFor, orAfter(terms.clock, terms.withinMs, finish, finish))
 }
 
-/** The result is undefined for a peer that holds none of the chunks. */
+/** Asks one candidate which of the missing chunks it holds. The result is undefined if it holds none. */
 function askOne(
   terms: SurveyTerms,
   missing: Missing,
@@ -244,7 +247,7 @@ function askByIds(
       count.frameBytes = Math.round(count.frameBytes * scale)
       return done(ok(undefined))
     }
-    // Starts again from zero, so that no chunk counts twice.
+    // Resets the counts, so that the chunks of the sample are not counted twice.
     Object.assign(count, { have: new Uint8Array(count.have.length), held: 0, frameBytes: 0 })
     askAll(0)
   })

@@ -1,7 +1,7 @@
 /**
- * Images on this peer that resemble the image being downloaded ("bases"): found by their sketches, searched for wanted
- * blocks through their block lists, and read where blocks are copied. An earlier image of the same disk needs no list:
- * only its chunks at the wanted places are searched.
+ * Finds and reads the local images that resemble the image being downloaded ("bases"). Bases are found by their
+ * sketches, and searched for wanted blocks through their block lists. An earlier image of the same disk needs no list:
+ * only its chunks at the wanted indexes are searched.
  *
  * Bounds: the sketches of CANDIDATES_MAX and BASES_MAX images; one part of a block list; CACHE_BYTES of unpacked
  * chunks. So memory does not grow with the number of images.
@@ -28,7 +28,10 @@ export type Blocks = {
   readonly work: BlockWork
   /** Makes the block lists of new images at once (list-upkeep.ts). */
   readonly hurryLists?: (done: () => void) => void
-  /** Complete images without a list that may be earlier images of a wanted disk: the newest recovery points. */
+  /**
+   * Returns the images of the newest recovery points. They are complete and have no block list, but may be earlier
+   * images of a wanted disk.
+   */
   readonly unlisted?: () => readonly ImageId[]
 }
 
@@ -37,21 +40,31 @@ export type BasePorts = Blocks & {
   readonly manifests: Pick<ManifestStore, 'get'>
 }
 
-/** Sketches compared at once, beside the best so far: 4 MiB at most. */
+/** The most sketches that are compared at once, in addition to the best ones so far. They take at most 4 MiB. */
 const CANDIDATES_MAX = 28
-/** With fewer fingerprints sketches do not tell images apart, so with few images all of them are used. */
+/**
+ * A sketch with fewer fingerprints than this cannot tell images apart. All local images then become bases, if they are
+ * few enough.
+ */
 const SAMPLES_MIN = 4
 /** At its usual level zstd searches only the last MiB of a dictionary. Both ends would read and unpack the rest in vain. */
 const USUAL_DICTIONARY_BYTES = 1024 ** 2
-/** Copies come in runs, from few chunks at a time. */
+/**
+ * The size of the cache of unpacked base chunks. It can be small, because copied blocks come in runs, from few chunks
+ * at a time.
+ */
 const CACHE_BYTES = 8 * 1024 ** 2
 
-/** Content that a link carries as chunks, at 25 Mbit/s and at 1 Mbit/s. */
+/**
+ * The rate at which a link delivers uncompressed content as whole chunks, at 25 Mbit/s (`urgent`) and at 1 Mbit/s
+ * (`usual`).
+ */
 const CONTENT_BYTES_PER_MS = { urgent: 8 * 1024, usual: 256 }
 
 /**
- * How long a download waits for block lists, at either end. Without them it sends several times the bytes, so the wait has room
- * for a host that is busy. While a guest is off it waits no longer than the whole chunks would take.
+ * Returns how long a download waits for block lists, at either end. Without the lists it sends several times the bytes,
+ * so the timeout allows for a busy host. While a guest is off, the download waits no longer than sending whole chunks
+ * would take.
  */
 export const listingTimeoutMs = (missingBytes: number, isUrgent: boolean): number =>
   Math.ceil(
@@ -77,7 +90,7 @@ export class Bases {
   readonly #ports: BasePorts
   readonly #target: Manifest
   #bases: readonly Manifest[] = []
-  /** The first base, if it is searched without a list. */
+  /** An earlier image of the same disk, if one was found. It is the first base, and is searched without a block list. */
   #earlier: Manifest | undefined
   readonly #contents = new Map<string, Uint8Array>()
   #contentBytes = 0
@@ -88,26 +101,29 @@ export class Bases {
     this.#target = target
   }
 
-  /** Whether any other image can be a base. */
+  /** Returns whether any local image other than `target` can serve as a base. */
   static haveLists({ lists, unlisted }: Blocks, target: ImageId): boolean {
     const isOther = (image: ImageId): boolean => image !== target
     return lists.list().some(isOther) || unlisted?.().some(isOther) === true
   }
 
-  /** Makes an image with chunks of the same size the first base. */
+  /** Makes an earlier image of the disk the first base. It must have the same chunk size as the target. */
   useEarlier(earlier: Manifest): void {
     this.#earlier = earlier
     this.#bases = [earlier, ...this.#bases].slice(0, BASES_MAX)
   }
 
-  /** Opens the images that are most similar by a sketch of the whole target, BASES_MAX at most; false when there are none. */
+  /**
+   * Chooses as bases up to BASES_MAX images that best match a sketch of the whole target. `found` is false if no image
+   * is similar.
+   */
   find(sketch: Sketch, done: (found: boolean) => void): void {
     this.#choose(sketch, (chosen) => this.#open(chosen, done))
   }
 
   /**
-   * The same from the fingerprints of some missing chunks, for a source that has no sketch. All of them may be new, so an
-   * earlier version of the disk is a base in any case.
+   * Chooses bases from the fingerprints of some missing chunks, for a source that has no sketch. Those chunks may all
+   * be new and match nothing, so an earlier version of the disk always becomes a base.
    */
   findByPrints(prints: readonly Uint8Array[], done: (found: boolean) => void): void {
     findSimilar(this.#ports.manifests, this.#target, this.#others(), (similar) =>
@@ -154,7 +170,10 @@ export class Bases {
     })
   }
 
-  /** Plans each chunk with these fingerprints, in their order. */
+  /**
+   * Decides for each chunk, from its fingerprints, which blocks to copy from bases and which to fetch. The plans are in
+   * the order of `prints`.
+   */
   plan(indexes: readonly number[], prints: readonly Uint8Array[], done: (plans: Plan[]) => void): void {
     const window = windowOf(prints)
     const readCopy = (base: number, part: number): void => {
@@ -189,8 +208,8 @@ export class Bases {
   }
 
   /**
-   * The dictionary with which a batch is compressed. Chunks are read before they are named, so that only readable ones
-   * are.
+   * Chooses and reads the chunks of the zstd dictionary for a batch. They are read before the request names them, so
+   * that it names only readable chunks.
    */
   dictionary(batch: Batch, level: number, done: (dictionary: StoredChunk[]) => void): void {
     const { chunkBytes } = this.#target
@@ -203,7 +222,7 @@ export class Bases {
     readChunks(this.#ports.chunks, new Set(chosen.flatMap((chunk) => this.idOf(chunk) ?? [])), done)
   }
 
-  /** The chunk at the same place of the most similar base. */
+  /** Returns the chunk at the same index of the most similar base, if there is such a chunk. */
   sameIndex(index: number, chunkBytes: number): BaseChunk | undefined {
     const [base] = this.#bases
     if (base?.chunkBytes !== chunkBytes || index >= chunkCount(base)) return undefined
@@ -221,7 +240,7 @@ export class Bases {
       : readableChunkAt(manifest, index)
   }
 
-  /** The blocks of a copy, concatenated. */
+  /** Reads the blocks that a `Copy` takes from a base, and concatenates them. */
   readCopy({ base, place, count }: Copy, done: Done<Uint8Array>): void {
     const blocksOfChunk = this.blocksOfChunk(base)
     const parts: Uint8Array[] = []
@@ -243,7 +262,7 @@ export class Bases {
     const key = `${chunk.base}/${chunk.index}`
     const content = this.#contents.get(key)
     if (content !== undefined) {
-      // Moved to the end: the chunk used longest ago is removed first.
+      // Moves the entry to the end of the map, because the cache evicts the least recently used chunk first.
       this.#contents.delete(key)
       this.#contents.set(key, content)
       return done(ok(content))

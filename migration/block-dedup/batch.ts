@@ -27,7 +27,10 @@ export type Batch = {
   readonly literalBytes: number
 }
 
-/** Chunks without missing blocks are in no batch. A chunk that is larger than `batchBytes` gets a batch of its own. */
+/**
+ * Groups the chunks into batches, in order. Chunks without missing blocks are in no batch. A chunk that is larger than
+ * `batchBytes` gets a batch of its own.
+ */
 export function batchesOf(chunks: readonly Planned[], batchBytes = BATCH_BYTES_MAX): Batch[] {
   const batches: Batch[] = []
   let open: Planned[] = []
@@ -48,13 +51,16 @@ export function batchesOf(chunks: readonly Planned[], batchBytes = BATCH_BYTES_M
   return batches
 }
 
-/** The dictionary of a batch, the best chunk last: zstd refers to nearer content with fewer bits. */
+/** Chooses the dictionary of a batch. The best chunk comes last, because zstd refers to nearer content with fewer bits. */
 export function dictionaryOf(
   { chunks }: Batch,
   bases: {
-    /** Number of blocks in a chunk of a base. */
+    /** Returns the number of blocks in one chunk of the base. */
     blocksOfChunk(base: number): number
-    /** The chunk at the same index of the most similar base; undefined if there is none, or it is all zeros. */
+    /**
+     * Returns the chunk at the same index of the most similar base, or undefined if that chunk does not exist or is all
+     * zeros.
+     */
     sameIndex(index: number): BaseChunk | undefined
   },
 ): BaseChunk[] {

@@ -10,7 +10,10 @@ import { chunkLength, type Manifest } from '../../storage/images/manifest.ts'
 import type { Batch, Planned } from './batch.ts'
 import type { Plan } from './wanted-blocks.ts'
 
-/** The first of these chunks, as many as are requested and searched together. */
+/**
+ * Returns the leading chunks of `indexes` that fit in one window: a group whose fingerprints are requested and searched
+ * together.
+ */
 export function windowFrom(manifest: Manifest, indexes: Iterable<number>): number[] {
   const window: number[] = []
   let blocks = 0
@@ -22,11 +25,11 @@ export function windowFrom(manifest: Manifest, indexes: Iterable<number>): numbe
   return window
 }
 
-/** Size of the fingerprints of these chunks. */
+/** Returns the total size of the fingerprints of the given chunks. */
 export const printBytes = (manifest: Manifest, indexes: readonly number[]): number =>
   indexes.reduce((sum, index) => sum + blockCount(chunkLength(manifest, index)) * FINGERPRINT_BYTES, 0)
 
-/** Splits an answer into the fingerprints of each chunk; undefined when it does not fit the request. */
+/** Splits an answer into the fingerprints of each chunk. Returns undefined if the answer does not match the request. */
 export function printsIn(
   manifest: Manifest,
   requested: readonly number[],

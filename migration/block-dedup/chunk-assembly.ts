@@ -3,7 +3,7 @@
  *
  *   add(chunk, its literals) ──▶ queued ──▶ reading its copies ──▶ sealing ──▶ assembled | failed
  *
- * At most PARALLEL_MAX at once; a caller stops adding while `isFull`, until `hasRoom` is called.
+ * At most PARALLEL_MAX chunks are assembled at once. A caller stops adding while `isFull`, until `hasRoom` is called.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { inOrder } from '../../protocols/tasks.ts'
@@ -13,7 +13,10 @@ import type { Planned } from './batch.ts'
 import { assemble } from './delta.ts'
 import type { Copy } from './wanted-blocks.ts'
 
-/** Each holds its content twice in memory: 2 MiB at the usual size. */
+/**
+ * The most chunks that are assembled at once. Each chunk is in memory twice, which makes 2 MiB in all at the usual
+ * chunk size.
+ */
 const PARALLEL_MAX = 4
 
 type Callbacks = {
@@ -21,7 +24,10 @@ type Callbacks = {
   readonly work: BlockWork
   idAt(index: number): ChunkId | undefined
   assembled(chunk: Planned, frame: Uint8Array): void
-  /** `isWrong`: every block could be read, but the chunk does not match its id. */
+  /**
+   * Called when a chunk could not be assembled. `isWrong` means that every block could be read, but the result does not
+   * match the chunk's id.
+   */
   failed(chunk: Planned, isWrong: boolean): void
   hasRoom(): void
 }

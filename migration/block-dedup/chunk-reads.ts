@@ -7,14 +7,14 @@ import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 
 type Chunks = Pick<ChunkStore, 'read'>
 
-/** Each chunk waits for the disk, then for a thread. */
+/** The number of concurrent chunk reads. Each chunk waits first for the disk and then for a worker thread. */
 export const READS_AT_ONCE = 4
 
 export function readChunk(chunks: Chunks, id: ChunkId, done: Done<StoredChunk>): void {
   chunks.read(id, (frame) => done(frame.ok ? ok({ id, frame: frame.value }) : frame), 'any')
 }
 
-/** Answers with those of the chunks that can be read, in their order. */
+/** Reads the chunks and returns them in order, leaving out any chunk that cannot be read. */
 export function readChunks(
   chunks: Chunks,
   ids: Iterable<ChunkId>,

@@ -10,7 +10,7 @@
 export type Method =
   /** Whole chunks, as they are stored. */
   | { readonly kind: 'frames' }
-  /** The blocks that no base has, compressed at this level of zstd. */
+  /** Only the blocks that no base has are sent, compressed with zstd at `level`. */
   | { readonly kind: 'blocks'; readonly level: number }
 
 const MIB = 1024 ** 2
@@ -26,11 +26,14 @@ const METHODS: readonly (readonly [bytesPerS: number, method: Method])[] = [
   [Infinity, { kind: 'frames' }],
 ]
 
-/** @param bytesPerS Rate of the link to the source; 0 while it is unknown. */
+/**
+ * Returns the transfer method that suits a link.
+ * @param bytesPerS The rate of the link to the source, or 0 while it is unknown.
+ */
 export const methodOf = (bytesPerS: number): Method =>
   (METHODS.find(([below]) => bytesPerS < below) as (typeof METHODS)[number])[1]
 
-/** Fewer bytes do not show how fast a link is: what 32 Mbit/s transfer in a second. */
+/** The fewest bytes that show how fast a link is. A link of 32 Mbit/s transfers them in a second. */
 export const RATE_BYTES_MIN = 4 * MIB
 
 /**
@@ -42,7 +45,10 @@ export class LinkRate {
   #ms = 0
   #lastMs = 0
 
-  /** `stalledMs`: for how long this process did not read before the part, so that it may have arrived that much earlier. */
+  /**
+   * Records the arrival of a part. `stalledMs` is how long this process did not read before the part, which may thus
+   * have arrived that much earlier.
+   */
   addPart(isFirst: boolean, bytes: number, nowMs: number, stalledMs = 0): void {
     if (!isFirst) {
       this.#bytes += bytes
@@ -55,7 +61,7 @@ export class LinkRate {
     return this.#lastMs
   }
 
-  /** Bytes per second; 0 while fewer than `minBytes` were measured. */
+  /** Returns the measured rate, or 0 while fewer than `minBytes` were measured. */
   bytesPerS(minBytes: number): number {
     return this.#bytes < minBytes ? 0 : (this.#bytes * 1000) / Math.max(1, this.#ms)
   }

@@ -12,7 +12,10 @@ type Part = { readonly data: Uint8Array; readonly last: boolean }
 
 export class Delivery {
   readonly batch: Batch
-  /** Received bytes of the frame, and its size; 0 until the first part. */
+  /**
+   * The bytes of the batch's frame received so far. `totalBytes` is the frame's size, or 0 until the first part
+   * arrives.
+   */
   receivedBytes = 0
   totalBytes = 0
   readonly #work: BlockWork
@@ -29,7 +32,10 @@ export class Delivery {
   #next = 0
   #closed = false
 
-  /** `read`: every chunk was passed on. `failed`: with FRAME_INVALID when the frame is not what was requested. */
+  /**
+   * `read` is called once every chunk was passed to the assembly. `failed` gets FRAME_INVALID if the frame does not
+   * match the request.
+   */
   constructor(
     batch: Batch,
     dictionary: readonly StoredChunk[],
@@ -48,12 +54,15 @@ export class Delivery {
     this.#failed = options.failed
   }
 
-  /** The whole frame has arrived. */
+  /** Whether the whole frame has arrived. */
   get isWhole(): boolean {
     return this.totalBytes > 0 && this.receivedBytes === this.totalBytes
   }
 
-  /** False when the part does not follow the previous one. */
+  /**
+   * Queues a part of the frame for unpacking. Returns false if the part does not follow the previous part, or its sizes
+   * are invalid.
+   */
   addPart(at: number, total: number, withDictionary: boolean, data: Uint8Array): boolean {
     if (at !== this.receivedBytes || at + data.length > total) return false
     const { literalBytes: bytes } = this.batch
@@ -68,7 +77,7 @@ export class Delivery {
     return true
   }
 
-  /** Continues when the assembly has room. */
+  /** Unpacks the next queued part, unless the assembly's queue is full. */
   pump(): void {
     if (this.#isUnpacking || this.#closed || this.#assembly.isFull) return
     const addPart = this.#parts.shift()

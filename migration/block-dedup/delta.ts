@@ -8,14 +8,14 @@ import { isSet } from '../../protocols/swarm/have-map.ts'
 import { BLOCK_BYTES, blockCount } from '../../storage/images/fingerprint.ts'
 import type { Copy, Plan } from './wanted-blocks.ts'
 
-/** The missing blocks of a chunk, as views; neighbouring blocks in one. */
+/** Returns the missing blocks of a chunk as views of `content`, with one view for each run of neighbouring blocks. */
 export function literalsOf(content: Uint8Array, lacking: Uint8Array): Uint8Array[] {
   return runsOf(lacking, blockCount(content.length)).map(({ from, until }) =>
     content.subarray(from * BLOCK_BYTES, until * BLOCK_BYTES),
   )
 }
 
-/** Size of the missing blocks of a chunk of `chunkBytes`. */
+/** Returns the total size of the missing blocks of a chunk that is `chunkBytes` long. */
 export const literalBytes = (lacking: Uint8Array, chunkBytes: number): number =>
   runsOf(lacking, blockCount(chunkBytes)).reduce(
     (sum, { from, until }) => sum + Math.min(until * BLOCK_BYTES, chunkBytes) - from * BLOCK_BYTES,

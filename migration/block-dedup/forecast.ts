@@ -14,19 +14,23 @@ import { literalBytes } from './delta.ts'
 import { type Method, methodOf, RATE_BYTES_MIN } from './cost-benefit.ts'
 
 export type Crossing = {
-  /** Chunks that come by blocks, and their content; all others come whole. */
+  /**
+   * The number of chunks that are fetched by blocks, whose uncompressed size is `contentBytes`. All other chunks are
+   * fetched whole.
+   */
   readonly chunks: number
   readonly contentBytes: number
-  /** Bytes of the batches, useless ones included. */
+  /** The compressed size of all batches, including the batches wasted by a switch to whole chunks. */
   readonly deltaBytes: number
-  /** Those of the chunks that were not measured, but assumed to be like the others. */
+  /** The number of chunks whose cost was not measured, but extrapolated from the measured chunks. */
   readonly guessed: number
-  /** Chunks that are assumed to come whole, but may come by blocks, which would transfer less. */
+  /** The number of chunks that are counted at full size, but may be fetched by blocks, which would transfer less. */
   readonly atMost: number
 }
 
 /**
- * Batches that are requested when a download changes to whole chunks: one is in flight, the other is being compressed.
+ * The number of batches that a download wastes when it switches to whole chunks: one is in flight, and one is being
+ * compressed.
  */
 const USELESS_BATCHES = 2
 const NONE: Crossing = { chunks: 0, contentBytes: 0, deltaBytes: 0, guessed: 0, atMost: 0 }
@@ -37,13 +41,17 @@ export class Forecast {
   readonly #standsFor: number
   readonly #waiting: Batch[]
   readonly #measured: { readonly batch: Batch; readonly level: number; readonly bytes: number }[] = []
-  /** Bytes that have shown the link's rate when the next batch is requested; the last batch is still in flight then. */
+  /**
+   * The bytes over which a download has measured the link's rate when it requests the next batch. They exclude the last
+   * batch, which is still in flight then.
+   */
   #rateBytes = 0
   #inFlightBytes = 0
 
   /**
-   * @param windows    Chunks whose fingerprints are requested together; each stands for `standsFor`.
-   * @param bytesPerS  The link's rate; 0 when too little is transferred to measure it.
+   * @param windows The groups of chunks whose fingerprints are requested together. Each chunk represents `standsFor`
+   * chunks of the download.
+   * @param bytesPerS The link's rate, or 0 if too little is transferred to measure it.
    */
   constructor(windows: readonly (readonly Planned[])[], standsFor: number, bytesPerS: number) {
     this.#standsFor = standsFor
@@ -52,14 +60,14 @@ export class Forecast {
     this.#waiting = spread(windows.flatMap((window) => batchesOf(window)))
   }
 
-  /** The next batch to measure; undefined when no more is needed. */
+  /** Returns the next batch to measure, or undefined if no more measurements are needed. */
   next(): { readonly batch: Batch; readonly level: number } | undefined {
     const method = this.#method()
     const [batch] = this.#waiting
     return method.kind === 'frames' || batch === undefined ? undefined : { batch, level: method.level }
   }
 
-  /** The compressed size of the batch that `next` returned. */
+  /** Records the compressed size of the batch that `next` returned. */
   addMeasured(level: number, bytes: number): void {
     const batch = this.#waiting.shift() as Batch
     this.#measured.push({ batch, level, bytes })
@@ -67,7 +75,7 @@ export class Forecast {
     this.#inFlightBytes = Math.max(0, bytes - SWARM_PART_BYTES)
   }
 
-  /** The prediction from what is measured so far. */
+  /** Returns the predicted transfer, from the batches measured so far. */
   crossing(): Crossing {
     const method = this.#method()
     const bytes = sum(this.#measured, (each) => each.bytes)
@@ -77,7 +85,8 @@ export class Forecast {
     if (method.kind === 'frames') {
       const kept = this.#measured.slice(0, -USELESS_BATCHES).flatMap(({ batch }) => batch.chunks)
       const made = contentOf([...kept, ...here])
-      // Not scaled up: a download whose CPU is busy sees a slower link, and may continue by blocks.
+      // The measured batches are not extrapolated. The other chunks count as an upper bound, because a download whose
+      // CPU is busy sees a slower link, and may continue by blocks.
       return { ...made, deltaBytes: bytes, guessed: 0, atMost: times(all.chunks) - made.chunks }
     }
     const known = here.length + sum(this.#measured, ({ batch }) => batch.chunks.length)
@@ -101,7 +110,8 @@ export class Forecast {
 }
 
 /**
- * An order in which every beginning is spread evenly over all items: by the fractions of multiples of the golden ratio.
+ * Reorders the items so that every prefix of the result is spread evenly over the input. It sorts by the fractional
+ * parts of multiples of the golden ratio.
  */
 export const spread = <T>(items: readonly T[]): T[] =>
   items

@@ -3,13 +3,14 @@
  *
  *   idle ──LISTING_MS, or an image was stored──▶ searching ──▶ reading chunk after chunk ──▶ list on disk ──▶ searching
  *
- * What an image shares with a listed one, as a disk does with itself a minute ago, is copied from that list.
+ * If an image shares chunks with an image that has a list, such as the same disk a minute earlier, their fingerprints
+ * are copied from that list.
  *
- * Images of recovery points get none: a list takes 1.5 MiB for each GiB, and the next point needs none (bases.ts).
+ * Images of recovery points get no list: a list takes 1.5 MiB for each GiB, and the next point needs none (bases.ts).
  *
- * An import, a merge and the capture for a move make the list themselves. This file handles images from other peers, and lost lists.
- * It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND, unless a
- * download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
+ * An import, a merge and the capture for a move make the list themselves. This file handles images from other peers,
+ * and lost lists. It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND,
+ * unless a download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId } from '../../protocols/ids.ts'
@@ -29,13 +30,19 @@ import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../
 import { readChunk } from './chunk-reads.ts'
 import { findSimilar } from './similar-images.ts'
 
-/** Enough to keep both cores busy while frames are read. */
+/** The number of chunks that are fingerprinted at once. It is enough to keep two cores busy while frames are read. */
 const LISTING_AT_ONCE = 4
 
-/** Images that are looked at in one turn: a few milliseconds. */
+/**
+ * The number of images that are checked for a missing list in one turn of the event loop, which takes a few
+ * milliseconds.
+ */
 const SEARCHED_IMAGES = 8_192
 
-/** Images that get no list; and those of them whose list is removed, if they have one. */
+/**
+ * `isUnwanted` selects the images that get no block list. `isOutdated` selects the unwanted images whose existing list
+ * is removed.
+ */
 export type Exempt = { isUnwanted(image: ImageId): boolean; isOutdated(image: ImageId): boolean }
 
 export type ListUpkeepPorts = {
@@ -49,11 +56,17 @@ export type ListUpkeepPorts = {
 
 export class ListUpkeep {
   readonly #ports: ListUpkeepPorts
-  /** Images whose list failed, with the time of the next attempt: at most one for each manifest. */
+  /**
+   * The time of the next attempt for each image whose list could not be made. There is at most one entry for each
+   * manifest.
+   */
   readonly #retryAtMs = new Map<ImageId, number>()
-  /** Images that may lack a list, the next one last. */
+  /** A stack of the images that may lack a block list. */
   #candidates: ImageId[] = []
-  /** Downloads that wait for the lists: they are made without pauses. */
+  /**
+   * The callbacks of downloads that wait for block lists. While any download waits, lists are made without a rate
+   * limit.
+   */
   #waiting: (() => void)[] = []
   #busy = false
   readonly #tasks: Tasks
@@ -67,14 +80,14 @@ export class ListUpkeep {
     this.#tasks.every(LISTING_MS, () => this.#searchAll())
   }
 
-  /** An image is complete. */
+  /** Schedules the block list of an image that has just become complete. */
   imageStored(image: ImageId): void {
     this.#retryAtMs.delete(image)
     this.#candidates.push(image)
     this.#makeNext()
   }
 
-  /** Calls `done` when no list is missing that can be made, and makes them without pauses until then. */
+  /** Makes all missing block lists that can be made, without a rate limit, and then calls `done`. */
   hurry(done: () => void): void {
     this.#searchAll()
     if (this.#busy) this.#waiting.push(done)

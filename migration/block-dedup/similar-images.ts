@@ -1,15 +1,15 @@
-/** Finds earlier versions of a disk by their manifests alone: they have most of its chunks at the same places. */
+/** Finds earlier versions of a disk by their manifests alone: they have most of its chunks at the same indexes. */
 import type { ImageId } from '../../protocols/ids.ts'
 import { oneByOne } from '../../protocols/tasks.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../storage/images/manifest.ts'
 
-/** Images that are compared with the disk. */
+/** The most images that are compared with the disk. */
 const COMPARED_MAX = 64
-/** Chunks compared, spread over the disk. */
+/** The most chunks that are compared for each image. They are spread over the disk. */
 const SAMPLES = 256
 
-/** The one of `images` that shares most chunks with `manifest`, if that is more than half of them. */
+/** Finds the image that shares the most chunks with `manifest`. It must share more than half of the sampled chunks. */
 export function findSimilar(
   manifests: Pick<ManifestStore, 'get'>,
   manifest: Manifest,
@@ -28,7 +28,10 @@ export function findSimilar(
   oneByOne(images.slice(0, COMPARED_MAX), compare, () => done(best))
 }
 
-/** Indexes of chunks that are not zeros, so that a sparse disk has samples too. */
+/**
+ * Returns the indexes of the chunks to compare. It skips chunks of zeros, so that a sparse disk also has useful
+ * samples.
+ */
 function samplesOf(manifest: Manifest): number[] {
   const count = chunkCount(manifest)
   let samples: number[] = []
@@ -42,7 +45,7 @@ function samplesOf(manifest: Manifest): number[] {
   return samples
 }
 
-/** A disk may have grown since. */
+/** Counts the sampled chunks that are equal in both images. The images may differ in size, because a disk can grow. */
 function countShared(manifest: Manifest, other: Manifest, samples: readonly number[]): number {
   if (manifest.chunkBytes !== other.chunkBytes) return 0
   const count = chunkCount(other)

@@ -14,12 +14,15 @@ import { set } from '../../protocols/swarm/have-map.ts'
 import { FINGERPRINT_BYTES, fingerprintAt } from '../../storage/images/fingerprint.ts'
 
 type Window = {
-  /** Fingerprints; 0: the slot is free. */
+  /** The fingerprint in each slot, or 0 if the slot is free. */
   readonly keys: Float64Array
-  /** Where the block lies: the number of the base, from 1 (0: not found yet), and its place in the base's list. */
+  /**
+   * The base in which each slot's block was found, counted from 1, or 0 if it is not found yet. `places` has the
+   * block's position in that base's list.
+   */
   readonly bases: Uint8Array
   readonly places: Uint32Array
-  /** Distinct blocks that are not found yet. */
+  /** The number of distinct blocks that are not found yet. */
   missing: number
 }
 
@@ -34,11 +37,11 @@ export type Copy = {
 export type Plan = {
   /** One bit for each block that has to be fetched. */
   readonly lacking: Uint8Array
-  /** In the order of the chunk; neighbouring blocks in one copy where possible. */
+  /** The blocks to copy from bases, in the order of the chunk. Neighbouring blocks share one `Copy` where possible. */
   readonly copies: readonly Copy[]
 }
 
-/** `prints`: the fingerprints of the missing chunks, at most WINDOW_BLOCKS_MAX. */
+/** Builds the hash table of wanted blocks from the fingerprints of missing chunks, at most WINDOW_BLOCKS_MAX of them. */
 export function windowOf(prints: readonly Uint8Array[]): Window {
   const blocks = prints.reduce((sum, list) => sum + list.length / FINGERPRINT_BYTES, 0)
   assert(blocks <= WINDOW_BLOCKS_MAX)
@@ -62,8 +65,8 @@ export function windowOf(prints: readonly Uint8Array[]): Window {
 }
 
 /**
- * Compares a part of a base's list with the window; `first` is the place of its first block. A block that was found
- * before keeps its place, so the most similar base goes first.
+ * Searches a part of a base's block list for the window's blocks. `first` is the position of the part's first block.
+ * The first match of a block wins, so search the most similar base first.
  *
  * @param base 0..BASES_MAX - 1
  */
@@ -104,7 +107,8 @@ export function planOf(window: Window, list: Uint8Array): Plan {
 }
 
 /**
- * The slot of a fingerprint, or the free one where it belongs. A fingerprint is a hash, so its low bits serve as one.
+ * Returns the slot of a fingerprint, or the free slot where it belongs. A fingerprint is a hash already, so its low
+ * bits index the table.
  */
 function slotOf({ keys }: Window, fingerprint: number): number {
   const mask = keys.length - 1

@@ -25,15 +25,18 @@ import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { openPieceStore, readChunks } from './piece-store.ts'
 
 export type TorrentRequest = IntakeTerms & {
-  /** Named in errors. */
+  /** The name of the source, for error messages. */
   readonly source: string
   readonly from: { readonly torrent: Uint8Array } | { readonly magnet: Magnet }
-  /** Path, end of a path or number of the wanted file; empty: there is a single one. */
+  /**
+   * The wanted file of the torrent, by its path, the end of its path, or its number. It is empty if the torrent has a
+   * single file.
+   */
   readonly file: string
-  /** Named by the operator, as `address:port`. */
+  /** The BitTorrent peers that the operator named, as `address:port`. */
   readonly peers: readonly string[]
   readonly dht: boolean
-  /** Folder of pending imports. */
+  /** The folder that holds pending imports. */
   readonly folder: string
 }
 
@@ -47,10 +50,13 @@ export type Figures = {
 
 export type Report = (figures: Figures) => void
 
-/** How often the window moves, and how often the peers that the operator named are called. */
+/**
+ * The interval at which the download window advances. DIAL_MS is the interval at which the peers that the operator
+ * named are dialled.
+ */
 const CHECK_MS = 250
 const DIAL_MS = 5_000
-/** Uploads at once to other downloaders. */
+/** The number of concurrent uploads to other downloaders. */
 const UPLOADS = 8
 
 export async function fetchTorrent(
@@ -107,7 +113,10 @@ class TorrentFetch {
     this.#ended.promise.catch(() => {})
   }
 
-  /** Includes a bitfield of the pieces that are here, if the torrent's content is known already. */
+  /**
+   * Returns the options for webtorrent. If the torrent's metadata is known already, they include a bitfield of the
+   * pieces that are stored locally.
+   */
   async options(named: Magnet | Metainfo): Promise<TorrentOptions> {
     const store = openPieceStore({
       put: (piece, content) => this.#put(piece, content),
@@ -169,7 +178,7 @@ class TorrentFetch {
     }
   }
 
-  /** Opens the import; returns a bitfield of the pieces that are here. */
+  /** Opens the import, and returns a bitfield of the pieces that are stored already. */
   async #openIntake(torrent: Uint8Array | Metainfo): Promise<Uint8Array> {
     const request = this.#request
     const metainfo = torrent instanceof Uint8Array ? parseMetainfo(torrent, request.source) : torrent
@@ -263,7 +272,7 @@ class TorrentFetch {
     this.#tick()
   }
 
-  /** Reads bytes of the torrent; those outside the chosen file are not stored. */
+  /** Reads bytes of the torrent. Returns undefined for bytes outside the chosen file, which are not stored. */
   async #read(start: number, length: number): Promise<Uint8Array | undefined> {
     const { position, intake } = { position: this.#position, intake: this.#intake }
     if (position === undefined || intake === undefined) return undefined
@@ -284,10 +293,10 @@ class TorrentFetch {
   }
 }
 
-/** Files named in an error. */
+/** The most files that a FILE_UNCHOSEN error lists. */
 const CHOICES_MAX = 20
 
-/** Whether a piece lies inside the file and all of its chunks are here. */
+/** Returns whether a piece lies inside the file and all of its chunks are stored. */
 function isServable(position: FilePosition, piece: number, intake: Intake): boolean {
   const { offset, bytes, pieceBytes, torrentBytes } = position
   const start = piece * pieceBytes

@@ -32,12 +32,12 @@ import { type Answer, requestUrl } from './web-request.ts'
 
 export type UrlRequest = IntakeTerms & { readonly source: string; readonly folder: string }
 
-/** Longest wait for the next byte. */
+/** The timeout for the next byte from the server. */
 const READ_MS = 30_000
 const TRIES = 5
 const TORRENT_TYPE = 'application/x-bittorrent'
 
-/** Returns a .torrent if the server has one there. */
+/** Downloads the image at the URL. If the URL serves a .torrent, returns that file's bytes instead. */
 export async function fetchUrl(
   request: UrlRequest,
   calls: ThreadCalls,
@@ -90,7 +90,10 @@ class UrlFetch {
     return this.#intake?.close() ?? Promise.resolve()
   }
 
-  /** Uses one connection. Undefined when it ended before the image was complete. */
+  /**
+   * Downloads as much as possible over one connection. Returns undefined if the file has changed on the server, so that
+   * the download must start again.
+   */
   async connect(): Promise<FetchedFile | { readonly torrent: Uint8Array } | undefined> {
     const { source } = this.#request
     await this.#resume()
@@ -129,7 +132,7 @@ class UrlFetch {
     return intake.finish((doneBytes) => this.#reportProgress('checking', doneBytes))
   }
 
-  /** Offset of the first missing chunk, where the stream continues. */
+  /** Returns the offset of the first missing chunk, where the download resumes. */
   #nextOffset(): number {
     const intake = this.#intake
     if (intake === undefined || this.#validator === '') return 0
@@ -138,7 +141,7 @@ class UrlFetch {
     return index * CHUNK_BYTES
   }
 
-  /** Whether the answer to a Range request belongs to another file than the chunks that are here. */
+  /** Returns whether the answer to a Range request belongs to a different file than the chunks stored so far. */
   #isOtherFile(answer: Answer): boolean {
     if (answer.status === 416) return true
     if (answer.status !== 206) return false
@@ -154,7 +157,10 @@ class UrlFetch {
       throw refused(source, `it sends the file packed with ${encoding.slice(0, 20)}`)
   }
 
-  /** Returns the offset at which the answer starts. A complete file starts the import again. */
+  /**
+   * Returns the file offset at which the answer starts. If the server sends the complete file, the import starts again
+   * from zero.
+   */
   async #startOf(answer: Answer, from: number): Promise<number> {
     const { source } = this.#request
     if (answer.status === 206) {
@@ -173,7 +179,7 @@ class UrlFetch {
     return 0
   }
 
-  /** Continues an interrupted import, if the file that it belongs to is known. */
+  /** Resumes an interrupted import, if it recorded the ETag or date of the file that it was fetching. */
   async #resume(): Promise<void> {
     if (this.#intake !== undefined) return
     const noted = await readFile(join(this.#folder, VERSION_FILE), 'utf8').catch(() => '')
@@ -256,7 +262,7 @@ function validatorOf({ headers }: Answer): string {
   return Date.parse(date) - Date.parse(modified) >= 1_000 ? modified.slice(0, 100) : ''
 }
 
-/** Offset of a part, and size of the whole file. */
+/** Parses the Content-Range header into the offset of the part and the size of the whole file. */
 function partOf({ headers }: Answer): { start: number; total: number } {
   const [, start, total] = /^bytes (\d+)-\d+\/(\d+)$/.exec(headers['content-range'] ?? '') ?? []
   return { start: Number(start ?? Number.NaN), total: Number(total ?? Number.NaN) }

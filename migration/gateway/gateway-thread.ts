@@ -4,9 +4,12 @@ import { GATEWAY_SILENCE_MS } from '../../protocols/limits.ts'
 import type { Handlers } from '../../storage/files/workers/thread-calls.ts'
 import { Thread } from '../../storage/files/workers/thread.ts'
 
-/** webtorrent takes 30 MiB, and the hashes of 400,000 pieces as much. Buffers are limited elsewhere. */
+/**
+ * The heap limit of the thread. webtorrent takes 30 MiB, and the hashes of 400,000 pieces take another 30 MiB. Buffers
+ * are limited elsewhere.
+ */
 const HEAP_MIB = 192
-/** Pings sent in GATEWAY_SILENCE_MS. */
+/** The number of pings sent within GATEWAY_SILENCE_MS. A thread that answers none of them is ended. */
 const PINGS_MAX = 4
 
 export function startGatewayThread(handlers: Handlers): Thread {
@@ -25,7 +28,10 @@ export function startGatewayThread(handlers: Handlers): Thread {
   return thread
 }
 
-/** The thread processes data from outside, so its failure is no bug of the caller, and the text may be foreign. */
+/**
+ * Makes the error for a failed thread. The thread processes external data, so its failure is not reported as a bug, and
+ * the text is truncated because it may come from outside.
+ */
 const threadError = (why: string): GodwitError =>
   new GodwitError({
     code: 'SOURCE_REFUSED',

@@ -38,11 +38,11 @@ import type { Fetch, Hash } from './thread.ts'
 export type GatewayPorts = {
   readonly chunks: ChunkStore
   readonly manifests: ManifestStore
-  /** Piece hashes from ordinary imports. */
+  /** The torrent piece hashes that were computed during imports of local files. */
   readonly pieces: Pick<PieceHashes, 'of'>
   /** Applies the rate limits of all bulk traffic. */
   readonly shaper: Pick<Shaper, 'bucketsOf' | 'wait'>
-  /** Ordinary import, for images that have to be converted. */
+  /** Imports a local file. It is used for downloaded images that have to be converted. */
   readonly importFile: (
     path: string,
     format: ImageFormat | 'auto',
@@ -52,7 +52,7 @@ export type GatewayPorts = {
   ) => { cancel(): void }
 }
 
-/** `folder` belongs to the gateway. Long: the methods of one port, which share its threads. */
+/** Opens the gateway, which has exclusive use of `folder`. Long: the methods of one port, which share its threads. */
 export async function openGateway(
   folder: string,
   ports: GatewayPorts,
@@ -130,7 +130,7 @@ export async function openGateway(
           await removeFolder()
           return fetched
         } catch (error) {
-          // A file that is no image is useless to a later attempt.
+          // A file that is not a valid image is deleted, because a later attempt could not use it either.
           if (failureOf(error).code === 'IMAGE_INVALID') await removeFolder()
           throw error
         }
@@ -189,7 +189,10 @@ export async function openGateway(
   }
 }
 
-/** Of a torrent `file` has chosen the file already. */
+/**
+ * Returns whether the option `file` selects a member of an archive. For a torrent, the option has already selected a
+ * file of the torrent.
+ */
 const isArchive = (source: string): boolean => sourceKind(source) === 'url'
 
 const busy = (): GodwitError =>
@@ -230,7 +233,7 @@ const claimHandlers = (claimed: Set<string>, ownFolders: Set<string>, source: st
   },
 })
 
-/** Empty for a chunk of zeros. */
+/** Reads a chunk as the answer to a thread's call. The answer is empty for a chunk of zeros. */
 async function chunkOf(chunks: ChunkStore, manifest: Manifest, index: number) {
   const id = chunkAt(manifest, index)
   if (id === undefined) return {}

@@ -17,12 +17,12 @@ import { CHUNKS } from './ledger.ts'
 import type { ThreadCalls } from '../../storage/files/workers/thread-calls.ts'
 import { CONTENT, openFileSink, openStoreSink, type Sink } from './sink.ts'
 
-/** File in an import's folder that names its source for the operator. */
+/** The file in an import's folder that records its source, to be shown to the operator. */
 export const SOURCE = 'source'
 
 export type IntakeTerms = {
   readonly format: ImageFormat | 'auto'
-  /** `sha256:HEX` or `sha512:HEX` of the whole file; empty: unknown. */
+  /** The expected checksum of the whole file, as `sha256:HEX` or `sha512:HEX`. It is empty if unknown. */
   readonly checksum: string
   readonly container?: ContainerTerms | undefined
 }
@@ -32,7 +32,7 @@ export type FetchedFile = {
   readonly bytes: number
   readonly hashes: Uint8Array<ArrayBuffer>
   readonly newBytes: number
-  /** For kind `file`: the file to import. */
+  /** The path of the downloaded file that is still to be imported, if `kind` is `file`. */
   readonly path: string
 }
 
@@ -63,7 +63,7 @@ export class Intake {
     this.#calls = calls
   }
 
-  /** `folder` belongs to this image; an interrupted import continues from there. */
+  /** Opens an import in `folder`, which holds only this image. An interrupted import resumes from the folder's contents. */
   static async open(
     source: string,
     folder: string,
@@ -71,7 +71,7 @@ export class Intake {
     wanted: IntakeTerms,
     calls: ThreadCalls,
   ): Promise<Intake> {
-    // Two imports of the same image would write to one ledger.
+    // Claims the folder, because two imports of the same image would otherwise write to the same ledger.
     await calls.call('claim', folder)
     await mkdir(folder, { recursive: true })
     const printable = withoutSecrets(source)
@@ -100,7 +100,10 @@ export class Intake {
     return this.#sink?.isHere(index) === true
   }
 
-  /** @throws GodwitError IMAGE_INVALID when the first chunk shows that the image cannot be imported. */
+  /**
+   * Stores a chunk. Chunk 0 must come first.
+   * @throws GodwitError IMAGE_INVALID when the first chunk shows that the image cannot be imported.
+   */
   async put(index: number, content: Uint8Array): Promise<void> {
     if (index === 0) await this.#checkFormat(content)
     if (this.#sink === undefined) throw new Error('the first chunk comes first')
@@ -113,7 +116,10 @@ export class Intake {
     return this.#sink?.get(index) ?? Promise.resolve(undefined)
   }
 
-  /** @throws GodwitError IMAGE_INVALID when the image does not match its checksum. */
+  /**
+   * Verifies the checksum, if one was given, and closes the sink.
+   * @throws GodwitError IMAGE_INVALID when the image does not match its checksum.
+   */
   async finish(onProgress: (doneBytes: number) => void): Promise<FetchedFile> {
     const sink = this.#sink as Sink
     if (this.#terms.checksum !== '') {
@@ -139,7 +145,8 @@ export class Intake {
   async #checkFormat(content: Uint8Array): Promise<void> {
     const found = inspect(this.#terms.format, Buffer.from(content.subarray(0, HEAD_BYTES)), this.bytes)
     if (found.kind === 'refused') throw this.#invalid(withFile(found.why, this.#source))
-    // Some kinds are known by their end only. The ordinary import finds them, and fills up odd sizes.
+    // VHD and DMG files may be recognisable only by their last bytes. They go through the import of local files, which
+    // detects them and also pads sizes that are not whole sectors.
     const isRaw = found.kind === 'disk' && found.format === 'raw' && this.#terms.container === undefined
     const isPlain = this.#terms.format === 'raw' || !/\.(vhd|dmg)(\?.*)?$/i.test(this.#source)
     const kind = isRaw && isPlain && this.bytes % SECTOR_BYTES === 0 ? 'store' : 'file'

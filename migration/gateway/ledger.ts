@@ -10,12 +10,12 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { chunkCount, HASH_BYTES } from '../../storage/images/manifest.ts'
 
-/** Name of the ledger in an import's folder. */
+/** The file name of the ledger in an import's folder. */
 export const CHUNKS = 'chunks'
 
 const MAGIC = 'GWOUTSD1'
 const HEAD_BYTES = 32
-/** Read at once: whole entries. */
+/** The size of one read of the ledger. It is a multiple of the size of an entry. */
 const READ_BYTES = 64 * 1024
 const ABSENT = Buffer.alloc(HASH_BYTES)
 const ZEROS = Buffer.alloc(HASH_BYTES, 0xff)
@@ -71,7 +71,10 @@ export class Ledger {
     await this.#file.write(bytes, 0, HASH_BYTES, HEAD_BYTES + index * HASH_BYTES)
   }
 
-  /** The chunk hashes of the image's manifest, zeros for a chunk of zeros. Every chunk must be here. */
+  /**
+   * Returns the chunk hashes for the image's manifest, with a hash of zeros for a chunk of zeros. Every chunk must be
+   * stored.
+   */
   hashes(): Uint8Array<ArrayBuffer> {
     const hashes = new Uint8Array(this.#hashes)
     for (let index = 0; index < this.chunks; index++)

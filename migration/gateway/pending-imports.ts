@@ -17,20 +17,26 @@ import { SOURCE } from './intake.ts'
 import { CHUNKS, readEntries } from './ledger.ts'
 import { CONTENT } from './sink.ts'
 
-/** Long enough for an operator who returns after a week. */
+/**
+ * The time without a new chunk after which an import is deleted. An operator who returns after a week can still resume
+ * it.
+ */
 const ABANDONED_MS = 7 * 24 * 3_600_000
 
 export class PendingImports {
   readonly folder: string
   readonly #isRunning: (path: string) => boolean
 
-  /** `isRunning`: whether an import writes to the folder. */
+  /** `isInHand` returns whether a running import writes to the given folder. */
   constructor(folder: string, isInHand: (path: string) => boolean) {
     this.folder = folder
     this.#isRunning = isInHand
   }
 
-  /** Marks the chunks of all imports except those in `without`; deletes abandoned imports first. */
+  /**
+   * Marks the chunks of all imports except those in `without` as live for garbage collection. Deletes abandoned imports
+   * first.
+   */
   async mark(marked: ChunkNames, without: ReadonlySet<string>): Promise<void> {
     for (const id of await readdir(this.folder)) {
       const path = join(this.folder, id)
@@ -41,13 +47,13 @@ export class PendingImports {
     }
   }
 
-  /** Interrupted imports that have received something. */
+  /** Lists the interrupted imports that have received some data. */
   async unfinished(chunks: Pick<ChunkStore, 'sizes'>, counted?: ChunkNames): Promise<UnfinishedImport[]> {
     const found: UnfinishedImport[] = []
     for (const id of await readdir(this.folder)) {
       const path = join(this.folder, id)
       if (this.#isRunning(path) || !existsSync(join(path, CHUNKS))) continue
-      // Earlier versions stored the source with its secrets.
+      // Older releases store the source with its secrets, so they are removed on reading.
       const source = withoutSecrets(await readFile(join(path, SOURCE), 'utf8').catch(() => id))
       const fileBytes = await stat(join(path, CONTENT)).then(roomOf, () => 0)
       found.push({
@@ -86,7 +92,7 @@ async function storeBytesOf(
   return bytes
 }
 
-/** 0 for a missing file. */
+/** Returns a file's modification time, or 0 if the file is missing. */
 const changedMs = (path: string): Promise<number> =>
   stat(path).then(
     ({ mtimeMs }) => mtimeMs,

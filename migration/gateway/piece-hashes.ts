@@ -1,7 +1,7 @@
 /**
- * Stores piece hashes that an import computes (storage/files/import/ingest.ts), so that publishing the image does not read it
- * again. One file for each image, with 20 bytes for each piece. Only for images whose pieces are single chunks; the
- * pieces of larger images are hashed when they are published.
+ * Stores piece hashes that an import computes (storage/files/import/ingest.ts), so that publishing the image does not
+ * read it again. Each image has one file, with 20 bytes for each piece. This covers only images whose pieces are single
+ * chunks. The pieces of larger images are hashed when they are published.
  */
 import { hash } from 'node:crypto'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -27,7 +27,7 @@ export class PieceHashes {
     this.#folder = folder
   }
 
-  /** Deletes the hashes of images that this peer no longer holds. */
+  /** Opens the folder, and deletes the hashes of images that this peer no longer holds. */
   static async open(folder: string, isHeld: (image: ImageId) => boolean): Promise<PieceHashes> {
     await mkdir(folder, { recursive: true })
     for (const each of await readdir(folder))
@@ -36,7 +36,7 @@ export class PieceHashes {
     return new PieceHashes(folder)
   }
 
-  /** Pieces that are not set are zeros. */
+  /** Starts collecting the piece hashes of an import. A piece whose hash is never reported is taken to be all zeros. */
   draft(): PieceDraft {
     let pieces = Buffer.alloc(0)
     return {
@@ -58,7 +58,7 @@ export class PieceHashes {
     }
   }
 
-  /** Undefined when there are none for this piece size. */
+  /** Returns the stored piece hashes of an image, or undefined if none are stored for this piece size. */
   async of(manifest: Manifest, pieceBytes: number): Promise<Uint8Array | undefined> {
     if (!isKept(manifest, pieceBytes)) return undefined
     const found = await readFile(this.#pathOf(manifest)).catch(() => undefined)

@@ -5,7 +5,7 @@ type Pieces = {
   readonly pieceBytes: () => number
   /** Receives a verified piece. */
   readonly put: (piece: number, content: Uint8Array) => Promise<void>
-  /** Undefined when the bytes are missing. */
+  /** Reads bytes of the torrent. Returns undefined if they are not stored. */
   readonly read: (start: number, length: number) => Promise<Uint8Array | undefined>
 }
 
@@ -33,7 +33,7 @@ export function openPieceStore({ pieceBytes, put, read }: Pieces): Store {
 
 const asError = (error: unknown): Error => (error instanceof Error ? error : new Error(String(error)))
 
-/** Reads bytes of a file from its chunks; undefined when a chunk is missing. */
+/** Reads a byte range of a file from its chunks. Returns undefined if a chunk is missing. */
 export async function readChunks(
   {
     from,

@@ -1,4 +1,4 @@
-/** Publishes images from one thread, and restarts that thread when it dies: at once, then after growing pauses. */
+/** Publishes images from one thread, and restarts that thread with exponential backoff when it dies. */
 import { backoff } from '../../protocols/tasks.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'

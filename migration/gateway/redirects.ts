@@ -4,13 +4,16 @@
  */
 import { BlockList, isIPv6 } from 'node:net'
 
-/** `addresses`: none for a name that only a proxy resolves; it counts as public. */
+/**
+ * One request in a chain of redirects. `addresses` is empty for a host name that only a proxy resolves, and such a host
+ * counts as public.
+ */
 export type Hop = { readonly url: URL; readonly addresses: readonly string[] }
 
 /** Networks that are not public, from the widest to the narrowest. */
 const NETWORKS: readonly [what: string, ranges: readonly string[]][] = [
   ['a private network', ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7']],
-  // Clouds serve a host's credentials there.
+  // Clouds serve a host's credentials at link-local addresses.
   ['its own link', ['169.254.0.0/16', 'fe80::/10']],
   ['this host', ['0.0.0.0/8', '127.0.0.0/8', '::/127']],
 ]
@@ -37,7 +40,7 @@ const RULES: readonly Rule[] = [
   },
 ]
 
-/** Why a web server is not requested; undefined if it is. */
+/** Returns the reason for refusing a request to `to`, or undefined if the request is allowed. */
 export function refusalOf(from: Hop | undefined, to: Hop): string | undefined {
   for (const rule of RULES) {
     const why = rule(from, to)
@@ -57,7 +60,7 @@ const LISTS = NETWORKS.map(([, ranges]) => {
 
 const networksOf = ({ addresses }: Hop): number[] => (addresses.length === 0 ? [0] : addresses.map(networkOf))
 
-/** 0 for a public address. */
+/** Returns the row of NETWORKS that contains the address, counted from 1, or 0 for a public address. */
 const networkOf = (address: string): number =>
   LISTS.findLastIndex((list) => list.check(address, familyOf(address))) + 1
 

@@ -25,7 +25,10 @@ export type SeedFigures = {
   readonly uploadedBytes: number
 }
 
-/** Uploads at once: clients fetch a few pieces from each source, so all of them are served. */
+/**
+ * The number of concurrent uploads. Clients fetch only a few pieces from each source, so the limit is high enough to
+ * serve all clients.
+ */
 const UPLOADS = 32
 
 type OpenClient = { readonly client: Promise<Client>; readonly torrents: Map<string, Torrent> }
@@ -46,7 +49,10 @@ export class TorrentSeeder {
     this.#limiters = rateLimiters(calls)
   }
 
-  /** @throws GodwitError ADDRESS_IN_USE, IO. Returns the address in use. */
+  /**
+   * Starts seeding a torrent, and returns the address on which it listens.
+   * @throws GodwitError ADDRESS_IN_USE, IO.
+   */
   async add(seeding: SeedTerms): Promise<{ address: string }> {
     const { image, chunkBytes, torrent, listen } = seeding
     const { infoHash, bytes, pieceBytes } = parseMetainfo(torrent)
@@ -108,7 +114,7 @@ export class TorrentSeeder {
     const address = printListen(listen)
     const open = this.#clients.get(address) ?? {
       client: openClient({ listen, dht: false, limiters: this.#limiters }, (error) => {
-        // The thread ends, and restarts with all published images.
+        // Throwing ends this thread. The publisher then restarts it with all published images.
         throw error
       }),
       torrents: new Map<string, Torrent>(),

@@ -21,16 +21,19 @@ export type Sink = {
   readonly newBytes: number
   isHere(index: number): boolean
   put(index: number, content: Uint8Array): Promise<void>
-  /** Undefined when the chunk is missing. */
+  /** Returns a chunk's content, or undefined if the chunk is missing. */
   get(index: number): Promise<Uint8Array | undefined>
-  /** One for each chunk (Ledger.hashes). */
+  /** Returns the hashes of all chunks, in the format of `Ledger.hashes`. */
   hashes(): Uint8Array<ArrayBuffer>
   close(): Promise<void>
 }
 
-/** Ids looked up in the chunk store at once. */
+/** The most ids in one look-up in the chunk store. */
 const LOOKUP_IDS = 4_096
-/** Unpacked chunks to keep: a piece is read in blocks of 16 KiB, usually from one of the last chunks. */
+/**
+ * The number of unpacked chunks to cache. A piece is read in blocks of 16 KiB, usually from a chunk that was read
+ * recently.
+ */
 const RECENT_MAX = 32
 
 const lengthOf = (bytes: number, index: number): number =>
@@ -38,7 +41,7 @@ const lengthOf = (bytes: number, index: number): number =>
 const sha256 = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
 const ZEROS = Buffer.alloc(CHUNK_BYTES)
 
-/** `folder` belongs to this image. */
+/** Opens a sink that writes to the chunk store. Its ledger is in `folder`, which holds only this image. */
 export async function openStoreSink(folder: string, bytes: number, calls: ThreadCalls): Promise<Sink> {
   const ledger = await Ledger.open(join(folder, CHUNKS), bytes)
   await removeMissing(ledger, calls)
@@ -100,7 +103,7 @@ async function removeMissing(ledger: Ledger, calls: ThreadCalls): Promise<void> 
   }
 }
 
-/** The file is named `content` in `folder`. */
+/** Opens a sink that writes to the sparse file `content` in `folder`. */
 export async function openFileSink(folder: string, bytes: number): Promise<Sink> {
   const ledger = await Ledger.open(join(folder, CHUNKS), bytes)
   const file = await openSparse(join(folder, CONTENT), bytes)

@@ -60,7 +60,7 @@ async function fetchAny(request: Fetch): Promise<FetchedFile> {
   switch (sourceKind(source)) {
     case 'magnet': {
       const magnet = parseMagnet(source)
-      // The link may be long; the hash identifies the torrent.
+      // Messages name the torrent by its info hash, because a magnet link may be long.
       const named = { ...request, source: `torrent ${magnet.infoHash}` }
       return fetchTorrent({ ...named, from: { magnet } }, calls, report)
     }
@@ -102,7 +102,7 @@ async function readTorrent(path: string): Promise<Uint8Array> {
   }
 }
 
-/** SHA-1 of each piece. A piece consists of whole chunks, except the last. */
+/** Computes the SHA-1 of each piece. Every piece except the last consists of whole chunks. */
 async function hashPieces({ image, bytes, chunkBytes, pieceBytes }: Hash): Promise<Uint8Array> {
   const count = Math.ceil(bytes / pieceBytes)
   const pieces = new Uint8Array(count * SHA1_BYTES)

@@ -17,7 +17,7 @@ const REDIRECTS = new Set([301, 302, 303, 307, 308])
 export type Answer = {
   readonly status: number
   readonly headers: IncomingHttpHeaders
-  /** Of the last server, after all redirects. */
+  /** The final URL, after all redirects. */
   readonly url: URL
   readonly body: AsyncIterable<Uint8Array>
 }
@@ -30,7 +30,10 @@ type RequestTerms = {
   readonly refused: (why: string) => Error
 }
 
-/** @throws the error that `refused` makes, or SettingError; any other error comes from the network. */
+/**
+ * Requests a URL and follows the redirects that are allowed.
+ * @throws the error that `refused` makes, or SettingError. Any other error comes from the network.
+ */
 export async function requestUrl(
   source: string,
   { headers, signal, refused }: RequestTerms,
@@ -61,5 +64,5 @@ export async function requestUrl(
   throw refused(`it redirects more than ${REDIRECTS_MAX} times`)
 }
 
-/** Needs no name server. */
+/** Returns whether the URL's host is an IP address or `localhost`, which need no name server. */
 const isAddress = (url: URL): boolean => isIP(bareHost(url)) !== 0 || url.hostname === 'localhost'

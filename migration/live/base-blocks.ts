@@ -12,15 +12,18 @@ import type { Manifest } from '../../storage/images/manifest.ts'
 import type { BaseFile, CodecOrder } from './guest-codec.ts'
 import type { ReadBlock } from './image-blocks.ts'
 
-/** The base files under the disks of a VM on this host. A file is whole, or missing while it is written. */
+/** Returns the base files under the disks of a VM on this host. A file appears at its path only when it is complete. */
 export type BasesOf = (vm: VmId) => readonly { readonly image: ImageId; readonly path: string }[]
 
-/** 64 GiB of usual chunks; their numbers take a few MiB in the codec's thread. */
+/**
+ * The most chunks in which a usable base may differ from the image: 64 GiB at the usual chunk size. Their indexes take
+ * a few MiB in the codec's thread.
+ */
 const DIFFERENT_CHUNKS_MAX = 2 ** 18
-/** How often a missing file is looked for. */
+/** The interval between attempts to open a base file that does not exist yet. */
 const LOOK_MS = 1_000
 
-/** The base from which the image differs least; undefined when none is like it. */
+/** Returns the base from which the image differs least, or undefined if no base is similar enough. */
 export async function closestBase(
   manifests: Pick<ManifestStore, 'get'>,
   bases: ReturnType<BasesOf>,
@@ -29,7 +32,8 @@ export async function closestBase(
   let closest: BaseFile | undefined
   for (const { image, path } of bases) {
     const most = closest?.different.length ?? DIFFERENT_CHUNKS_MAX
-    // A manifest that cannot be read only costs time.
+    // A base whose manifest cannot be read is skipped. That only costs time, because the chunk store has the blocks
+    // too.
     const different = await toPromise<Manifest>((done) => manifests.get(image, done))
       .then((base) => differenceOf(base, manifest, most))
       .catch(() => undefined)
@@ -38,7 +42,10 @@ export async function closestBase(
   return closest
 }
 
-/** For a worker thread: the calls block, and the files stay open until the thread ends. */
+/**
+ * Returns a function that reads blocks from the base files. Use it only in a worker thread: the calls block, and the
+ * files stay open until the thread ends.
+ */
 export function baseReader({ bases = [], images }: CodecOrder): ReadBlock {
   const readers = bases.map((base, at) => base && readerOf(base, images[at]?.chunkBytes ?? BLOCK_BYTES))
   return ({ image, block }, into) => readers[image]?.(block * BLOCK_BYTES, into) ?? false

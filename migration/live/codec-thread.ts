@@ -1,6 +1,7 @@
 /**
- * Runs a codec of a migration stream in a worker thread of its own, which keeps the versions of pages: up to 20 ms of work for a frame
- * must not run on a peer's main thread. It asks this thread for chunks of the images, because the chunk store is here.
+ * Runs a codec of a migration stream in a worker thread of its own, which keeps the versions of pages: up to 20 ms of
+ * work for a frame must not run on a peer's main thread. The worker asks the main thread for chunks of the images,
+ * because the main thread owns the chunk store.
  */
 import { noteBulk } from '../../protocols/engine-flags.ts'
 import { FRAME_BYTES_MAX } from '../../protocols/limits.ts'
@@ -11,7 +12,10 @@ import { handOver } from './hand-over.ts'
 import type { ChunkPlace } from './image-blocks.ts'
 import type { ReadImageChunks } from './image-chunks.ts'
 
-/** Half of it for the numbers of pages that were sent (migration/ram/sent-pages.ts). */
+/**
+ * The heap limit of a codec's thread. Half of it is for the numbers of the pages that were sent
+ * (migration/ram/sent-pages.ts).
+ */
 const HEAP_MIB = 128
 
 export const encoderThread = (order: CodecOrder, read: ReadImageChunks): Remote<GuestEncoder> => {
@@ -49,13 +53,13 @@ function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): 
         new Promise((resolve) => read(places, (frames) => resolve(handOver(frames)))),
     },
   })
-  /** Answers are in the order of the calls, so no call is open once this has settled. */
+  /** Settles when the latest call is answered. Answers come in the order of the calls, so no call is pending then. */
   let newest: Promise<unknown> = Promise.resolve()
   let closed: Error | undefined
   return {
     call<T>(method: string, args: readonly unknown[]): Promise<T> {
       if (closed !== undefined) return Promise.reject(closed)
-      // A frame of a few bytes on the link may stand for this much memory.
+      // Every call counts as a full frame, because a few bytes on the link may expand to that much memory.
       noteBulk(FRAME_BYTES_MAX, { leavesGarbage: true })
       const { value, transfer } = handOver(args)
       const answer = thread.calls.call<T>(

@@ -30,17 +30,20 @@ type Methods = Record<string, (...args: readonly unknown[]) => unknown>
 const Codec = order.kind === 'encoder' ? GuestEncoder : GuestDecoder
 const codec = new Codec(order, readChunks, baseReader(order)) as unknown as Methods
 
-/** Such pieces are compressed in Node's pool of threads, while this one goes on with the next. A small one would only wait longer. */
+/**
+ * Pieces of memory of at least this size are compressed in Node's thread pool, while this thread encodes the next
+ * piece. A smaller piece would only be delayed by the pool.
+ */
 const POOLED_BYTES_MIN = 512 * 1024
 const compress = promisify(zstdCompress)
 
-/** All of a call that creates a context of zlib happens before this returns. */
+/** Runs one call on the codec. Every zlib context that the call needs is created before this function returns. */
 function run({ method, args }: Call): unknown {
   if (method !== 'memory') return codec[method]?.(...args)
   const [bytes, isLast, level = LEVEL, looksUp] = args as [Uint8Array, boolean?, number?, boolean?]
   const isPooled = order.kind === 'encoder' && bytes.length >= POOLED_BYTES_MIN
   const made = codec[method]?.(bytes, isLast, isPooled ? UNPACKED : level, looksUp)
-  // No codec keeps a piece of memory or a frame.
+  // The input can be freed at once, because neither codec keeps a reference to it.
   free(bytes)
   if (!isPooled) return made
   return Promise.all(
@@ -48,13 +51,13 @@ function run({ method, args }: Call): unknown {
   )
 }
 
-/** Answers are in the order of the calls. */
+/** The tail of a promise chain that keeps the answers in the order of the calls. */
 let answered: Promise<unknown> = Promise.resolve()
 
 serve({
   codec: (call: Call) => {
     const result = new Promise((resolve) => resolve(run(call)))
-    // It is awaited in its turn.
+    // Prevents an unhandled rejection until the chain below awaits the result.
     result.catch(() => {})
     const answer = answered.then(async () => handOver(await result))
     answered = answer.then(

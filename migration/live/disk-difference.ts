@@ -1,10 +1,10 @@
 /**
- * Changed parts of disks, as they differ from what the destination has: from the version that was sent last, or from the
- * disk's image. Databases and logs change a few bytes of a block, so most of what differs is zeros.
+ * Encodes changed parts of disks as an XOR with what the destination has: the version that was sent last, or the disk's
+ * image. Databases and logs change a few bytes of a block, so most of the XOR is zeros.
  *
- *   u32 CRC-32 of the changed blocks │ zstd, with a checksum, of: u8 for each block: how it is sent │ the blocks that are
+ *   u32 CRC-32 of the changed blocks │ zstd, with a checksum, of: u8 for each block: how it is sent │ the sent blocks
  *
- * Blocks are those of the disk, so the first and the last one of a part may be short.
+ * Blocks are aligned to the disk, so the first and the last block of a part may be short.
  */
 import assert from 'node:assert/strict'
 import { constants, crc32, zstdCompressSync, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
@@ -20,15 +20,18 @@ export type DiskRange = { readonly disk: number; readonly position: number; read
 export type EncodedPart = DiskRange & { readonly data: Uint8Array }
 export type ReadImages = (references: readonly BlockReference[]) => FoundBlocks
 
-/** `UNCHANGED`: the destination has it. */
+/** How a block is sent. An `UNCHANGED` block is omitted, because the destination has it already. */
 const FORM = { UNCHANGED: 0, PLAIN: 1, DIFFERENCE: 2 } as const
 const SUM_BYTES = 4
-/** Of a part that is encoded at once, so that its frame fits also when nothing can be compressed. */
+/** The largest part of a disk that is encoded at once. It fits in a frame even if nothing can be compressed. */
 export const PART_BYTES_MAX = 512 * 1024
 const OPTIONS: ZstdOptions = {
   params: { [constants.ZSTD_c_compressionLevel]: 3, [constants.ZSTD_c_checksumFlag]: 1 },
 }
-/** Blocks that were sent and are remembered: 4 GiB of changes. With more, all count as sent. */
+/**
+ * The most sent blocks that the encoder tracks, which is 4 GiB of changes. Beyond that, it assumes that every block has
+ * been sent.
+ */
 const SENT_MAX = 2 ** 20
 
 /** A block of a part: its number on the disk, its bounds in the part, and where it begins in the whole block. */
@@ -54,7 +57,10 @@ function blocksOf(disk: number, position: number, length: number): Block[] {
 const within = (whole: Uint8Array, { from, to, start }: Block): Uint8Array =>
   whole.subarray(start, start + to - from)
 
-/** What the destination has of these blocks, as whole ones; undefined where the image cannot be read. */
+/**
+ * Returns the reference content of each block, at full length: its last sent version, or else the image's block. An
+ * entry is undefined if the image cannot be read.
+ */
 function earlier(
   blocks: readonly Block[],
   disk: number,
@@ -81,7 +87,10 @@ export class DiskEncoder {
     this.#versions = new DiskVersions(versionsMax)
   }
 
-  /** @returns undefined when the destination has all of it */
+  /**
+   * Encodes the changed blocks of a part.
+   * @returns undefined if the destination has the part's content already.
+   */
   encode({ disk, position, content }: DiskPart): EncodedPart | undefined {
     assert(content.length <= PART_BYTES_MAX)
     const blocks = blocksOf(disk, position, content.length)
@@ -110,7 +119,7 @@ export class DiskEncoder {
     return { disk, position, length: content.length, data }
   }
 
-  /** Whether the destination still has the image's content there. */
+  /** Returns whether no block of the range has been sent, so that the destination still has the image's content there. */
   isUntouched({ disk, position, length }: DiskRange): boolean {
     if (this.#sent.size >= SENT_MAX) return false
     for (let block = Math.floor(position / BLOCK_BYTES); block * BLOCK_BYTES < position + length; block++)
@@ -118,7 +127,10 @@ export class DiskEncoder {
     return true
   }
 
-  /** Whether the destination has what `earlier` found: its last version, or the image's block and nothing newer. */
+  /**
+   * Returns whether the destination's disk holds the content that `earlier` returns for the block. That is so if the
+   * block's last version is cached, or if the block was never sent.
+   */
   #isThere(key: number): boolean {
     return this.#versions.at(key) !== undefined || (this.#sent.size < SENT_MAX && !this.#sent.has(key))
   }
@@ -134,7 +146,7 @@ export class DiskDecoder {
   }
 
   /**
-   * What has changed, in its order.
+   * Decodes a part, and returns its changed ranges in the order of the disk.
    *
    * @throws GodwitError FRAME_INVALID, or CHUNK_MISSING when the image cannot be read here
    */

@@ -1,6 +1,7 @@
 /**
- * How much work the next piece of a guest's memory gets. It is decided for each piece, so a host that can only just keep up with its link
- * alternates between two efforts. Every effort has the same format.
+ * Decides how much CPU time to spend on encoding the next piece of a guest's memory. The effort is chosen for each
+ * piece, so a host that can only just keep up with its link alternates between two efforts. Every effort has the same
+ * format.
  *
  *   level of zstd    1      3      8
  *   CPU time       0.7      1      4
@@ -11,30 +12,33 @@ import { LEVEL } from '../ram/frame.ts'
 
 const LEVELS = { light: 1, hard: 8 }
 const MBIT = 125
-/** Below this rate the usual level keeps up on any host. */
+/** The link rate below which any host can compress at the usual level as fast as the link sends. */
 const FAST_BYTES_PER_MS = 100 * MBIT
-/** The whole codec takes this many times as long with the hard level as with another one. */
+/** How many times longer the whole codec takes with the hard level than with the other levels. */
 const HARD_FACTOR = 2
 
-/** A frame that is used this soon has not left the building. */
+/** A link counts as a LAN if a frame is acknowledged within this time. */
 export const LAN_TRIP_MS = 10
 
 type Link = {
-  /** The last piece had to wait for room. */
+  /** Whether the last piece had to wait for space in the send window. */
   readonly isLimiting: boolean
-  /** Frames wait at the destination: then that limits, and not the link. */
+  /** Whether frames are queued at the destination, which means that the destination is the bottleneck and not the link. */
   readonly isDestinationBehind: boolean
   readonly quickestTripMs: number
   readonly bytesPerMs: number
-  /** The time that a piece takes may be downtime. */
+  /** Whether the guest may be paused soon, so that the time spent on a piece may add to the downtime. */
   readonly isPauseNear: boolean
-  /** What the codec would need at the hard level for each byte on the wire, as `CodecPace` has measured it. */
+  /** The time that the codec would need at the hard level for each byte on the wire, as `CodecPace` has measured it. */
   readonly hardMsPerByte: number
 }
 
 /** Measures how fast the codec makes frames on this host, as busy as the host is now. */
 export class CodecPace {
-  /** Both are smoothed sums over the last pieces. */
+  /**
+   * A decaying sum of the encoding time of recent pieces, scaled to the hard level. `#wireBytes` is the same sum of
+   * their encoded sizes.
+   */
   #hardMs = 0
   #wireBytes = 0
 
@@ -48,7 +52,10 @@ export class CodecPace {
   }
 }
 
-/** `looksUp`: whether pages are searched among the blocks of images. That costs both hosts more time than a LAN takes to carry them. */
+/**
+ * Chooses the zstd level for the next piece, and whether to search for its pages among the blocks of the disk images
+ * (`looksUp`). The search costs both hosts more time than a LAN takes to carry the pages.
+ */
 export function effortFor(link: Link): { readonly level: number; readonly looksUp: boolean } {
   const hasSpareLan = link.quickestTripMs <= LAN_TRIP_MS && (!link.isLimiting || link.isDestinationBehind)
   return hasSpareLan ? { level: LEVELS.light, looksUp: false } : { level: levelFor(link), looksUp: true }

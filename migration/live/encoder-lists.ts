@@ -20,10 +20,11 @@ type Ports = Pick<StreamOrder, 'whenListed'> & {
 }
 
 /**
- * Resolves when the encoder may begin. That waits for a missing list only if no other can stand in: half of a guest's memory is blocks of
- * its disks, and over a slow link they take longer than their list.
+ * Passes the images' block lists to the encoder, and resolves when the encoder may begin. It waits for a missing list
+ * only if no earlier list can stand in. The wait pays off because half of a guest's memory is blocks of its disks, and
+ * sending them over a slow link takes longer than making the list.
  *
- * @param images Undefined where a manifest cannot be read.
+ * @param images The manifests of the images, with undefined for a manifest that cannot be read.
  */
 export async function addLists(
   encoder: Encoder,
@@ -45,12 +46,16 @@ export async function addLists(
     if (whenListed === undefined) continue
     const added = (listed ??= new Promise<void>(whenListed)).then(() => add(manifest))
     if (earlier === undefined) await added
-    // The migration stream may have ended meanwhile, and otherwise it reports a failure of its encoder itself.
+    // A failure is ignored here. Either the migration stream has ended meanwhile, or the stream itself reports its
+    // encoder's failure.
     else added.catch(() => {})
   }
 }
 
-/** A list that is missing or damaged only costs references. */
+/**
+ * Passes one image's block list to the encoder. A missing or damaged list is skipped, which only means that fewer pages
+ * are sent as references.
+ */
 async function addList(encoder: Encoder, at: number, of: Manifest, lists: Ports['lists']): Promise<void> {
   const end = blockCount(of.bytes) / LIST_PART_BLOCKS
   for (let part = nextListPart(of, 0); part < end; part = nextListPart(of, part + 1)) {

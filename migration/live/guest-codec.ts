@@ -1,4 +1,7 @@
-/** Encodes and decodes what a migration stream carries. Both compute on the calling thread, so they belong in a worker (codec-thread.ts). */
+/**
+ * Encodes and decodes what a migration stream carries. The encoder and the decoder compute on the calling thread, so
+ * they belong in a worker (codec-thread.ts).
+ */
 import { GodwitError } from '../../protocols/errors.ts'
 import { BLOCK_BYTES, fingerprintsOf } from '../../storage/images/fingerprint.ts'
 import type { DiskSize } from '../../storage/images/merkle.ts'
@@ -24,16 +27,16 @@ import {
 } from './disk-difference.ts'
 import { ImageBlocks, type ReadBlock, type ReadChunks } from './image-blocks.ts'
 
-/** In place of a level: the caller packs the frames. */
+/** A special compression level that makes the encoder return uncompressed frames, which the caller compresses. */
 export const UNPACKED = 0
 
-/** `different`: the chunks in which the image differs from the file. */
+/** A raw file that holds most of an image. `different` lists the chunks in which the image differs from the file. */
 export type BaseFile = { readonly path: string; readonly different: readonly number[] }
 
 export type CodecOrder = {
-  /** Undefined for an image without a manifest here. */
+  /** The size of each disk's image, or undefined if this host lacks the image's manifest. */
   readonly images: readonly (DiskSize | undefined)[]
-  /** For each image, a raw file of this host that has most of it. */
+  /** For each image, a raw file on this host that holds most of the image's content. */
   readonly bases?: readonly (BaseFile | undefined)[] | undefined
   readonly versionBytes: number
   /** What both ends know of the guest's memory from an earlier migration stream. */
@@ -71,7 +74,8 @@ export class GuestEncoder {
   }
 
   #read(references: readonly BlockReference[]): Uint8Array {
-    // A block that is missing here reads as zeros, which no page that is looked up consists of.
+    // A block that this host cannot read comes back as zeros. It cannot match by mistake, because pages of zeros are
+    // never looked up.
     const blocks = this.#blocks.read(references.filter(({ image }) => image !== RECALLED)).content
     const isRecalled = references.some(({ image }) => image === RECALLED)
     if (!isRecalled) return blocks
@@ -85,29 +89,33 @@ export class GuestEncoder {
     return content
   }
 
-  /** What the other end knows of the memory as well, once the migration stream has ended. */
+  /** Returns the page versions that both ends hold. Call it after the migration stream has ended. */
   known(): PackedVersions {
     return this.#versions.pack()
   }
 
-  /** A part of an image's block list, which begins with block `first`. */
+  /** Adds a part of an image's block list to the index. The part begins with block `first`. */
   list(image: number, first: number, list: Uint8Array): void {
     this.#index.add(image, first, list)
   }
 
-  /** What these pages would take. Nothing counts as sent. */
+  /** Estimates the encoded size of the pages, without recording them as sent. */
   estimateMemory(pages: Uint8Array): MemoryShares {
     return sharesOf(pages, this.#find)
   }
 
-  /** @param level Of zstd; it and `looksUp` are of effort.ts. @returns frames that contain all of the piece, except for a part of a record */
+  /**
+   * Encodes a piece of QEMU's migration stream.
+   * @param level The zstd level. effort.ts chooses it and `looksUp`.
+   * @returns frames that contain the whole piece, except for an incomplete record at its end.
+   */
   memory(piece: Uint8Array, isLast: boolean, level = LEVEL, looksUp = true): Uint8Array[] {
     this.#looksUp = looksUp
     const frames = [...this.#memory.feed(piece), ...(isLast ? this.#memory.end() : this.#memory.flush())]
     return level === UNPACKED ? frames : frames.map((laid) => packFrame(laid, level))
   }
 
-  /** What has changed of a part of any length. */
+  /** Encodes the changed blocks in a part of a disk. The part may have any length. */
   blocks({ disk, position, content }: DiskPart): EncodedPart[] {
     const encoded: EncodedPart[] = []
     for (let at = 0; at < content.length; at += PART_BYTES_MAX) {
@@ -118,7 +126,10 @@ export class GuestEncoder {
     return encoded
   }
 
-  /** As `blocks`, for zeros. Where the destination has zeros already, as in most free space, nothing is compared. */
+  /**
+   * Encodes a range of zeros, as `blocks` would. It skips the comparison where the destination has zeros already, as in
+   * most free space.
+   */
   zeros(range: DiskRange): EncodedPart[] {
     return [...this.#blocks.parts(range)].flatMap(({ isZeros, ...part }) =>
       isZeros && this.#disks.isUntouched(part)
@@ -154,23 +165,29 @@ export class GuestDecoder {
     this.#disks = new DiskDecoder((references) => this.#blocks.read(references))
   }
 
-  /** As the encoder's. */
+  /** Returns the page versions that both ends hold. Call it after the migration stream has ended. */
   known(): PackedVersions {
     return this.#versions.pack()
   }
 
-  /** @throws GodwitError FRAME_INVALID, CHUNK_MISSING; the decoder cannot be used afterwards */
+  /**
+   * Decodes a frame into a piece of QEMU's migration stream.
+   * @throws GodwitError FRAME_INVALID, CHUNK_MISSING. The decoder cannot be used afterwards.
+   */
   memory(frame: Uint8Array): DecodedMemory {
     return { stream: this.#memory.decode(frame), isComplete: this.#memory.isComplete }
   }
 
-  /** @throws GodwitError as `memory` does */
+  /**
+   * Decodes changed blocks of a disk.
+   * @throws GodwitError as `memory` does.
+   */
   blocks(part: EncodedPart): DiskPart[] {
     return this.#disks.decode(part)
   }
 }
 
-/** A codec that runs elsewhere. It takes calls in their order, and their buffers. */
+/** A proxy for a codec in another thread. It runs calls in order, and takes ownership of the buffers in their arguments. */
 export type Remote<T> = {
   readonly [K in keyof T]: T[K] extends (...args: infer A) => infer R ? (...args: A) => Promise<R> : never
 } & { close(): void }

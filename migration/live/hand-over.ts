@@ -1,8 +1,8 @@
 /** Passes the arguments and results of a codec between threads. */
 
 /**
- * The same value, and its buffers, which are handed to the other thread without a copy: they are of no more use here. What is
- * a small part of a buffer is copied.
+ * Prepares a value for `postMessage`: returns an equal value and the list of its buffers to transfer. The calling
+ * thread cannot use those buffers afterwards. A view on a small part of a buffer is copied instead.
  */
 export function handOver(value: unknown): { readonly value: unknown; readonly transfer: ArrayBuffer[] } {
   const transfer: ArrayBuffer[] = []

@@ -1,9 +1,10 @@
 /**
- * Blocks of the images that both ends of a migration stream hold, for its codecs, which cannot wait. Most come from a base file
- * (base-blocks.ts). For the others chunks are read many at once and kept unpacked, as a guest's page cache has most of a file together.
+ * Reads blocks of the images that both ends of a migration stream hold. Reads are synchronous, because the codecs are.
+ * Most blocks come from a base file (base-blocks.ts). For the other blocks, many chunks are read at once and cached
+ * unpacked, because a guest's page cache keeps most of a file together.
  *
- * Their hashes are not checked: the source compares each block with what it sends, and the destination checks the sum of
- * everything that it puts together.
+ * The chunks' hashes are not checked. The source compares each block with what it sends, and the destination verifies a
+ * checksum of everything that it assembles.
  */
 import type { BlockReference } from '../ram/encoder.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
@@ -12,30 +13,39 @@ import type { DiskSize } from '../../storage/images/merkle.ts'
 import type { DiskRange } from './disk-difference.ts'
 
 export type ChunkPlace = { readonly image: number; readonly index: number }
-/** The content of chunks, in this order. Empty for a chunk of zeros, undefined for one that cannot be read. */
+/**
+ * Returns the content of each chunk, in order. An entry is empty for a chunk of zeros, and undefined for a chunk that
+ * cannot be read.
+ */
 export type ReadChunks = (places: readonly ChunkPlace[]) => readonly (Uint8Array | undefined)[]
 
-/** Fills `into` with the block and those after it, which are in one chunk, if that is possible without the chunk. */
+/**
+ * Fills `into` with consecutive blocks of one chunk, starting at `reference`, without the chunk store. Returns false if
+ * that is not possible.
+ */
 export type ReadBlock = (reference: BlockReference, into: Uint8Array) => boolean
 
 export type FoundBlocks = {
-  /** One after the other, zeros for those that are missing. */
+  /** The requested blocks, concatenated, with zeros in place of missing blocks. */
   readonly content: Uint8Array
-  /** Their places in the list of references. */
+  /** The positions of the missing blocks in the list of references. */
   readonly missing: readonly number[]
 }
 
-/** A quarter of a GiB's page cache; a guest's files are spread over its memory. */
+/**
+ * The size of the cache of unpacked chunks: a quarter of the page cache of a 1 GiB guest. The cache helps because a
+ * guest's files are spread over its memory.
+ */
 const CACHE_BYTES = 64 * 1024 ** 2
-/** Read at once: 8 MiB of usual chunks. */
+/** The total size of the chunks that are requested in one read. */
 const READ_BYTES = 8 * 1024 ** 2
 
 export class ImageBlocks {
-  /** Undefined where an image's manifest cannot be read. */
+  /** The size of each image, or undefined if its manifest cannot be read. */
   readonly #images: readonly (DiskSize | undefined)[]
   readonly #readChunks: ReadChunks
   readonly #readBlock: ReadBlock | undefined
-  /** Unpacked chunks, the one that was used longest ago first. Undefined: it consists of zeros. */
+  /** Unpacked chunks, least recently used first. The value is undefined for a chunk of zeros. */
   readonly #cache = new Map<string, Uint8Array | undefined>()
   #cacheBytes = 0
 
@@ -93,7 +103,7 @@ export class ImageBlocks {
     return { content, missing }
   }
 
-  /** The parts of a range, a chunk each at most, and whether the image is known to have zeros there. */
+  /** Splits a range at chunk boundaries, and says for each part whether the image is known to have zeros there. */
   *parts({ disk: image, position, length }: DiskRange): Generator<DiskRange & { readonly isZeros: boolean }> {
     const chunkBytes = this.#images[image]?.chunkBytes ?? CHUNK_BYTES
     const [first, end] = [Math.floor(position / chunkBytes), Math.ceil((position + length) / chunkBytes)]

@@ -12,13 +12,16 @@ export type ImagePorts = {
   readonly manifests: Pick<ManifestStore, 'get'>
 }
 
-/** Answers in the order of the places: empty for a chunk of zeros, undefined for one that cannot be read. */
+/**
+ * Reads the stored frames of chunks, in the order of `places`. A frame is empty for a chunk of zeros, and undefined for
+ * a chunk that cannot be read.
+ */
 export type ReadImageChunks = (
   places: readonly ChunkPlace[],
   done: (frames: (Uint8Array | undefined)[]) => void,
 ) => void
 
-/** The manifests of these images, undefined for those that are not here. */
+/** Reads the manifests of the images. An entry is undefined if this peer lacks the manifest. */
 export function openImages(
   { manifests }: ImagePorts,
   images: readonly ImageId[],
@@ -40,7 +43,7 @@ export function chunkReader(
     if (id === undefined || id === ZEROS) return next(id === ZEROS ? new Uint8Array(0) : undefined)
     const copy: Done<Uint8Array> = (frame) => {
       if (!frame.ok) return next(undefined)
-      // The store may keep its frame, and this one is handed to another thread.
+      // The frame is copied, because the store may keep its buffer and the result is transferred to another thread.
       const own = new Uint8Array(frame.value)
       giveBack(frame.value)
       next(own)
@@ -52,7 +55,7 @@ export function chunkReader(
 
 const ZEROS = 'zeros'
 
-/** Undefined when the image has no such chunk, or its manifest cannot be read. */
+/** Returns a chunk's id, or ZEROS. Returns undefined if the image has no such chunk, or its manifest cannot be read. */
 function idAt(image: Manifest | undefined, index: number): ChunkId | typeof ZEROS | undefined {
   if (image === undefined || index >= chunkCount(image)) return undefined
   try {

@@ -20,7 +20,7 @@ export function receiveStream(
 ): { close(why?: Failure): void } {
   let decoder: Promise<Remote<GuestDecoder>> | undefined
   let isComplete = false
-  /** QEMU reads a piece while the next one is decoded. */
+  /** The pending write to QEMU. QEMU reads one piece while the next piece is decoded. */
   let written: Promise<void> = Promise.resolve()
 
   const end = (isFinished = false): void => {
@@ -38,7 +38,7 @@ export function receiveStream(
       const { stream, isComplete: isLast } = await opened.memory(frame.data)
       await written
       if (stream.length > 0) written = incoming.memory(stream)
-      // The next frame reports a failure.
+      // If the write fails, the next frame awaits it and reports the failure.
       if (!isLast) return void written.catch(() => {})
       await written
       await incoming.memoryEnded()
@@ -58,7 +58,7 @@ export function receiveStream(
       const memory = name === undefined ? undefined : known()
       const isKnown = memory !== undefined && memory.m === name
       decoder = ends.open(versionBytes, isKnown ? memory.versions : undefined)
-      // Reported with the first frame.
+      // A failure to open the decoder is reported when the first frame awaits it.
       decoder.catch(() => {})
       return isKnown
     },

@@ -1,10 +1,10 @@
 /**
- * What both ends of a migration stream know of a guest's memory when it has ended: the versions of its pages (migration/ram/versions.ts). The way back
- * begins with them, and sends only what has changed.
+ * Keeps what both ends know of a guest's memory after a migration stream has ended: the versions of its pages
+ * (migration/ram/versions.ts). A move back to the source starts from these versions, and sends only what has changed.
  *
  *   migration stream ended ──PACK_AFTER_MS──▶ packed ──KNOWN_MEMORY_MS, a later migration stream of the guest, no room──▶ forgotten
  *
- * They are never written to a disk, where they could be read later. A restart forgets them.
+ * The versions are never written to a disk, where the guest's memory could be read later. A restart forgets them.
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -12,17 +12,20 @@ import { KNOWN_MEMORY_BYTES_MAX, KNOWN_MEMORY_MS } from '../../protocols/limits.
 import type { PackedVersions } from '../ram/versions.ts'
 import type { Remote } from './guest-codec.ts'
 
-/** Half a second of work, while the guest begins to run on its new host. */
+/**
+ * The delay before the versions are compressed. That takes half a second of CPU, which should not compete with the
+ * guest's start on its new host.
+ */
 const PACK_AFTER_MS = 2_000
 
-/** `m`: the migration stream that has left it, from or to `peer`. */
+/** The page versions left by the migration stream `m`, whose other end was `peer`. */
 export type KnownMemory = MigrationStream & { readonly versions: PackedVersions }
 type MigrationStream = { readonly m: string; readonly peer: PeerId }
 
 /** How either end of a migration stream opens its codec, and hands it back. */
 export type StreamEnds<C> = {
   open(versionBytes: number, known: PackedVersions | undefined): Promise<Remote<C>>
-  /** Everything was used. */
+  /** Takes the codec back after the destination has applied the whole stream. */
   finished(codec: Remote<C>): void
   ended(migrationStream: { close(): void }): void
 }
@@ -31,7 +34,7 @@ type Codec = { known(): Promise<PackedVersions>; close(): void }
 
 export class KnownMemories {
   readonly #clock: Clock
-  /** The oldest first. */
+  /** The remembered page versions of each VM, oldest first. */
   readonly #memories = new Map<VmId, KnownMemory & { readonly end: Timer }>()
   readonly #unpacked = new Map<Codec, Timer>()
 
@@ -43,7 +46,10 @@ export class KnownMemories {
     return this.#memories.get(vm)
   }
 
-  /** @param codec Of migration stream `m`. It is closed. */
+  /**
+   * Saves the page versions of a finished stream, after PACK_AFTER_MS.
+   * @param codec The codec of migration stream `m`. This method takes care of closing it.
+   */
   keep({ vm, m, peer }: MigrationStream & { readonly vm: VmId }, codec: Codec): void {
     const pack = async (): Promise<void> => {
       this.#unpacked.delete(codec)
@@ -53,7 +59,7 @@ export class KnownMemories {
         codec.close()
       }
     }
-    // A failure only costs bytes on the way back.
+    // A failure is ignored, because it only means that a move back sends more bytes.
     this.#unpacked.set(
       codec,
       this.#clock.after(PACK_AFTER_MS, () => void pack().catch(() => {})),

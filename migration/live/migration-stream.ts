@@ -1,44 +1,62 @@
-/** What carries the memory and the changed blocks of a running guest between two peers, while it moves. */
+/**
+ * The interface of migration streams, which carry a running guest's memory and changed disk blocks between two peers
+ * during a move.
+ */
 import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { MemoryShares } from '../ram/encoder.ts'
 
 export type OutgoingStream = {
-  /** A piece of what QEMU writes, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the migration stream has failed. */
+  /**
+   * Sends a piece of QEMU's migration output. When the promise resolves, the caller may reuse the buffer and send more.
+   * Rejects with GodwitError if the migration stream has failed.
+   */
   memory(piece: Uint8Array): Promise<void>
-  /** The guest may be paused at any time: from now on as little as possible waits on the way. */
+  /**
+   * Announces that the guest may be paused at any time. From then on the stream keeps as little data in flight as
+   * possible.
+   */
   expectPause(): void
-  /** The guest is paused: the rest is taken as fast as it comes. */
+  /** Announces that the guest is paused. The stream then accepts the remaining data as fast as it comes. */
   paused(): void
-  /** QEMU's stream has ended. */
+  /** Announces that QEMU's stream has ended. */
   memoryEnded(): Promise<void>
-  /** Content of disk number `disk` from `position` on: what has changed since the images. */
+  /** Sends content of disk number `disk`, from `position` on, that the guest has written since the images were made. */
   blocks(disk: number, position: number, content: Uint8Array): Promise<void>
-  /** As `blocks`, for a part of any length that consists of zeros. */
+  /** Sends a range of zeros of any length, as `blocks` would. */
   zeros(disk: number, position: number, length: number): Promise<void>
   /** Resolves once the other end has confirmed that it has loaded and synced everything. */
   finish(): Promise<void>
-  /** After `finish`: resolves when the last frame was sent, with whether the link works and will deliver it in a moment. */
+  /**
+   * Call it after `finish`. Resolves once the last frame is sent, with true if the link works and will deliver that
+   * frame in a moment.
+   */
   landsSoon(): Promise<boolean>
-  /** Rejects when the migration stream has ended, with the destination's reason if that has ended it. */
+  /**
+   * Rejects when the migration stream has ended. If the destination ended the stream, the error is the destination's
+   * reason.
+   */
   failure(): Promise<void>
-  /** Bytes on the wire so far. */
+  /** Returns the bytes sent on the wire so far. */
   sentBytes(): number
   close(): void
 }
 
-/** Called one after the other; the next follows when the promise has resolved. A rejection ends the migration stream, at both ends. */
+/**
+ * The destination's handlers for a migration stream. Each call waits until the previous call's promise has resolved. A
+ * rejection ends the stream at both ends.
+ */
 export type IncomingStream = {
-  /** The piece's buffer belongs to the callee. */
+  /** Receives a piece of QEMU's stream, and takes ownership of its buffer. */
   memory(piece: Uint8Array): Promise<void>
   /**
-   * QEMU's stream has ended, with all its bytes, verified. A guest without this call must never run: QEMU accepts a stream
-   * that lacks its end.
+   * Called when all of QEMU's stream has arrived and is verified. The guest must never run without this call, because
+   * QEMU accepts a stream that lacks its end.
    */
   memoryEnded(): Promise<void>
   blocks(disk: number, position: number, content: Uint8Array): Promise<void>
   finish(): Promise<void>
-  /** It has ended before `finish`. */
+  /** Called if the stream ends before `finish`. */
   failed(failure: Failure): void
 }
 
@@ -48,20 +66,29 @@ export type StreamOrder = {
   readonly peer: PeerId
   /** Images of the guest's disks, in their order. Both ends hold them. */
   readonly images: readonly ImageId[]
-  /** The memory crosses in QEMU's own stream, and this one has only blocks. */
+  /** If true, the memory goes through QEMU's own stream, and this migration stream carries only disk blocks. */
   readonly isDirect?: boolean
-  /** At the source: has missing block lists made at once, and calls `done` when they are there or that takes too long. */
+  /** Makes the source's missing block lists at once, and calls `done` when they are ready or after a timeout. */
   readonly whenListed?: ((done: () => void) => void) | undefined
 }
-/** `bytesPerSecond`: the most that arrives. */
+/** The options of an incoming stream. `bytesPerSecond` limits the rate at which it is received. */
 type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined }
 
 export type MigrationStreams = {
-  /** What these pages of the guest would take in a migration stream, by the images and by what both ends remember of an earlier one. */
+  /**
+   * Estimates the bytes that the given pages would take in a migration stream, given the disk images and the pages that
+   * both ends remember from an earlier stream.
+   */
   estimateMemory(order: Omit<StreamOrder, 'm'>, pages: Promise<Uint8Array>): Promise<MemoryShares>
-  /** A migration stream of these images is about to be opened, when the destination has started its machine. */
+  /**
+   * Prepares for a migration stream with these images, which will be opened once the destination has started its
+   * machine.
+   */
   prepare(order: Omit<StreamOrder, 'm'>): void
   open(order: StreamOrder): OutgoingStream
-  /** Accepts one migration stream of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
+  /**
+   * Accepts a migration stream for the move and peer in `order`. A second stream replaces the first. `close` refuses
+   * the stream from then on, and sends `why` to the source.
+   */
   expect(order: ArrivalOrder, incoming: IncomingStream): { close(why?: Failure): void }
 }

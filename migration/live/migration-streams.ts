@@ -28,12 +28,12 @@ export type StreamPorts = ImagePorts & {
   readonly transport: Transport
   readonly clock: Clock
   readonly dice: Dice
-  /** Without the block lists of the images no page is sent as one of their blocks. */
+  /** The block lists of the images. Without them, no page of memory is sent as a reference to a disk block. */
   readonly blocks?: Blocks
   readonly basesOf?: BasesOf
 }
 
-/** Runs a codec; in a thread, except in simulations. */
+/** Starts encoders and decoders. They run in worker threads, except in simulations. */
 export type Codecs = {
   encoder(order: CodecOrder, read: ReadImageChunks): Remote<GuestEncoder>
   decoder(order: CodecOrder, read: ReadImageChunks): Remote<GuestDecoder>
@@ -85,14 +85,14 @@ export function openMigrationStreams(
     finished: (codec) => memories.keep(order, codec),
   })
   const prepared = new PreparedEncoders(ports.clock)
-  /** What that peer will know of the memory as well, unless it was restarted. */
+  /** Returns the page versions from an earlier stream with `peer`. That peer holds them too, unless it has restarted. */
   const knownAt = ({ vm, peer }: Pick<StreamOrder, 'vm' | 'peer'>): PackedVersions | undefined => {
     const known = memories.find(vm)
     return known?.peer === peer ? known.versions : undefined
   }
   return {
     async estimateMemory(order, pages) {
-      // QEMU's own stream compresses as well, but refers to nothing.
+      // QEMU's own stream is compressed too, but cannot refer to pages of an earlier stream.
       const known = order.isDirect === true ? undefined : knownAt(order)
       const encoder = await openEncoder(order, MIGRATION_STREAM_VERSIONS_BYTES_MAX, known)
       return pages.then((read) => encoder.estimateMemory(read)).finally(() => encoder.close())

@@ -3,8 +3,9 @@
  *
  *   memory, blocks ──▶ waiting, PIECE_BYTES_MAX at most ──▶ codec ──▶ StreamSender ──▶ destination
  *
- * A piece is encoded when there is room on the way, with all that came meanwhile: so frames are large on a fast link and short on a
- * slow one. Until a pause is near a piece also waits to be full, for PIECE_MS_MAX at most: each frame costs both hosts CPU time.
+ * A piece is encoded when the send window has space, and includes all memory that arrived until then. So frames are
+ * large on a fast link and short on a slow one. Until a pause is near a piece also waits to be full, for PIECE_MS_MAX
+ * at most: each frame costs both hosts CPU time.
  */
 import { free } from '../../protocols/buffers.ts'
 import type { Clock, Dice } from '../../protocols/clock.ts'
@@ -19,22 +20,40 @@ import type { GuestEncoder, Remote } from './guest-codec.ts'
 import type { KnownMemory, StreamEnds } from './known-memory.ts'
 import type { OutgoingStream, StreamOrder } from './migration-stream.ts'
 
-/** What one frame takes (migration/ram/encoder.ts). */
+/** The most memory that fits in one frame (migration/ram/encoder.ts). */
 const PIECE_BYTES_MAX = 960 * 1024
-/** A few pages. Less than a read from QEMU's socket, so that on a slow link no second one waits. */
+/**
+ * The lower bound on the target size of a piece. It is less than one read from QEMU's socket, so that on a slow link no
+ * second read is queued.
+ */
 const PIECE_BYTES_MIN = 16 * 1024
-/** A piece holds this much link time. One more piece is queued, and both add to the downtime. */
+/**
+ * The transfer time of one piece when the link is the bottleneck and a pause is near. One more piece is queued, and
+ * both add to the downtime.
+ */
 const PIECE_MS = 12
-/** While the link has room, or no pause is near: threads of a busy host take this long to answer each other. */
+/**
+ * The transfer time of one piece while the link has spare capacity or no pause is near. Threads of a busy host take
+ * this long to answer each other.
+ */
 const PIECE_MS_MAX = 50
 
-/** At the codec at once, on a fast link: one in its thread, and the others with zstd. That leaves one of Node's pool for the disk. */
+/**
+ * The most jobs in the codec at once on a fast link: one in the codec's thread, and the others in zstd. That leaves one
+ * thread of Node's pool for the disk.
+ */
 const JOBS_MAX = 3
-/** Of zeros in one job: some 30 ms of work where the image has data, and the destination has as much to write. */
+/**
+ * The longest range of zeros in one job. Where the image has data, the job takes about 30 ms, and the destination has
+ * to write as many bytes.
+ */
 const ZEROS_BYTES_MAX = 16 * 1024 ** 2
 
 type Job =
-  /** Pieces of the stream, in a buffer that the codec gets: garbage of this size would stop a peer for milliseconds. */
+  /**
+   * Pieces of QEMU's stream. Their buffer is transferred to the codec, because collecting garbage of this size would
+   * stall the peer for milliseconds.
+   */
   | { readonly kind: 'memory'; readonly buffer: Buffer; bytes: number }
   | ({ readonly kind: 'blocks' } & DiskPart)
   | ({ readonly kind: 'zeros' } & DiskRange)
@@ -46,23 +65,23 @@ export type OutgoingPorts = { readonly transport: Transport; readonly clock: Clo
 export class Outgoing implements OutgoingStream {
   readonly #clock: Clock
   readonly #sender: StreamSender
-  /** Opened after the destination's first answer, and then filled with the block lists of the images. */
+  /** The encoder, which is opened after the destination's first answer and then given the block lists of the images. */
   readonly #encoder: Promise<Remote<GuestEncoder>>
   readonly #met = Promise.withResolvers<boolean>()
   readonly #jobs: Job[] = []
   #jobBytes = 0
-  /** What remains of a piece on the wire, smoothed. */
+  /** The smoothed ratio of a piece's size on the wire to its original size. */
   #wireShare = 1
   readonly #pace = new CodecPace()
   #isRunning = false
   #isPauseNear = false
   #isPaused = false
-  /** The last piece had to wait for the link. */
+  /** Whether the last piece had to wait for space in the send window. */
   #isLimited = false
   #failure: Failure | undefined
   readonly #ends: StreamEnds<GuestEncoder>
   #isFinished = false
-  /** Called at every change: there is room, everything is used, it has failed. */
+  /** The callbacks to run at the next change of state, such as free space, an acknowledgement or a failure. */
   #waiting: (() => void)[] = []
 
   constructor(
@@ -78,7 +97,7 @@ export class Outgoing implements OutgoingStream {
     this.#encoder = this.#met.promise.then((isKnown) =>
       ends.open(versionBytes, isKnown ? known?.versions : undefined),
     )
-    // Reported where it is used.
+    // A failure to open the encoder is reported where `#run` awaits it.
     this.#encoder.catch(() => {})
     const order = { m, peer, life: Math.floor(dice() * 2 ** 52), versionBytes, known: known?.m }
     this.#sender = new StreamSender({ transport, clock }, order, {
@@ -183,7 +202,10 @@ export class Outgoing implements OutgoingStream {
     return this.#until(() => this.#jobBytes < this.#pieceBytesMax)
   }
 
-  /** @throws GodwitError when the migration stream has ended */
+  /**
+   * Waits until `isReady` returns true.
+   * @throws GodwitError when the migration stream has ended.
+   */
   async #until(isReady: () => boolean): Promise<void> {
     for (;;) {
       if (this.#failure !== undefined) throw new GodwitError(this.#failure)
@@ -218,7 +240,7 @@ export class Outgoing implements OutgoingStream {
         sent.catch(() => {})
         sending.push(sent)
         const isFast = this.#pieceBytesMax === PIECE_BYTES_MAX
-        // There is room for the next piece.
+        // Wakes the producer, because the queue has space for the next piece.
         if (isFast) this.#changed()
         while (sending.length >= (isFast ? JOBS_MAX : 1)) await sending.shift()
         this.#changed()
@@ -232,7 +254,7 @@ export class Outgoing implements OutgoingStream {
     this.#changed()
   }
 
-  /** Whether the next job is a piece that has room for more, and time to wait for it. */
+  /** Whether to wait for more memory before encoding the next job: its piece is not full, and no pause is near. */
   get #isFilling(): boolean {
     const isOpen = this.#jobs.length === 1 && this.#jobs[0]?.kind === 'memory'
     return isOpen && this.#jobBytes < this.#pieceBytesMax && !this.#isPauseNear && !this.#isPaused
@@ -247,7 +269,7 @@ export class Outgoing implements OutgoingStream {
     await this.#until(() => isDue || !this.#isFilling).finally(() => timer.cancel())
   }
 
-  /** Sends what the codec makes of a job, after the one before. */
+  /** Encodes a job, and sends its frames once the previous job (`before`) has been sent. */
   async #send(job: Job, encoder: Remote<GuestEncoder>, before: Promise<void> | undefined): Promise<void> {
     if (job.kind === 'finish') {
       await before

@@ -7,11 +7,11 @@ import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { PackedVersions } from '../ram/versions.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
 
-/** A machine starts in seconds. An encoder that no migration stream has taken by then is closed. */
+/** The time after which an unused encoder is closed. The destination's machine normally starts within seconds. */
 const KEPT_MS = 60_000
 
 type Encoder = Promise<Remote<GuestEncoder>>
-/** What an encoder was opened with. */
+/** The options with which an encoder was opened. */
 type Terms = { readonly images: readonly ImageId[]; readonly known: PackedVersions | undefined }
 
 export class PreparedEncoders {
@@ -24,12 +24,15 @@ export class PreparedEncoders {
 
   keep(vm: VmId, terms: Terms, encoder: Encoder): void {
     this.#close(vm)
-    // A failure is reported to the migration stream that takes it.
+    // A failure to open the encoder is reported to the migration stream that takes the encoder.
     encoder.catch(() => {})
     this.#prepared.set(vm, { ...terms, encoder, end: this.#clock.after(KEPT_MS, () => this.#close(vm)) })
   }
 
-  /** Undefined unless the VM's encoder was opened with these very terms. */
+  /**
+   * Hands out the VM's prepared encoder if it was opened with exactly these options. Otherwise closes it and returns
+   * undefined.
+   */
   take(vm: VmId, { images, known }: Terms): Encoder | undefined {
     const prepared = this.#prepared.get(vm)
     if (prepared === undefined || prepared.known !== known || prepared.images.join() !== images.join()) {

@@ -1,4 +1,4 @@
-/** Names an attempt to carry a running guest: the ULID of its move, and the attempt's number in it. */
+/** Names an attempt to migrate a running guest, by the ULID of the move and the attempt's number within the move. */
 const ULID_LENGTH = 26
 
 export const attemptName = (m: string, attempt: number): string => `${m}.${attempt}`

@@ -1,11 +1,12 @@
 /**
- * Whether a VM does its work where it has moved to (`vm move --check`). The move is good or bad by these rules:
+ * Evaluates the health checks of a VM after it has moved (`vm move --check`). The move is good or bad by these rules:
  *
  *   first success   every check has to succeed once within a minute after the move, or within three if the guest had to boot
  *   failure         from then on none may fail for 10 s: a service that restarts is no reason to move back
  *   good            after the minute, once all have succeeded together for 10 s
  *
- * While the VM's host does not answer, a check has neither succeeded nor failed. After a minute of that the watch ends without a result.
+ * While the VM's host does not answer, a check has neither succeeded nor failed. After a minute of that the watch ends
+ * without a result.
  */
 const WATCH_MS = 60_000
 const STEADY_MS = 10_000
@@ -13,20 +14,20 @@ const SILENT_MS = 60_000
 
 type Check = {
   readonly text: string
-  /** Why it failed when it was last tried; empty after a success. */
+  /** The reason why the check's last run failed, or empty if it succeeded. */
   why: string
   hasSucceeded: boolean
-  /** Time of its first failure since it last succeeded. */
+  /** The time of the check's first failure since its last success. */
   failingMs: number | undefined
 }
 
 export type Watch = {
   readonly startedMs: number
-  /** Time for the first success of each check. */
+  /** The time within which each check must succeed for the first time. */
   readonly timeoutMs: number
   readonly checks: readonly Check[]
   heardMs: number
-  /** Since when all checks succeed. */
+  /** The time since which all checks have been succeeding. */
   wellMs: number | undefined
 }
 
@@ -37,7 +38,7 @@ type Verdict =
   /** The VM's host does not answer. */
   | { readonly kind: 'unknown' }
 
-/** What became of the guest: it ran on, was started there, or its new host could not start it. */
+/** How the guest arrived: it kept running (`carried`), its new host booted it, or its new host could not start it. */
 export type Arrival = 'carried' | 'booted' | 'failed'
 const TIMEOUT_MS: Readonly<Record<Arrival, number>> = { carried: WATCH_MS, booted: 180_000, failed: 0 }
 
@@ -49,7 +50,10 @@ export const startWatch = (checks: readonly string[], arrival: Arrival, nowMs: n
   wellMs: undefined,
 })
 
-/** `results`: why each check failed, or an empty text; undefined when the VM's host did not answer. */
+/**
+ * Records one round of check results, and returns the verdict. `results` has the reason for each failed check and an
+ * empty string for each success. It is undefined if the VM's host did not answer.
+ */
 export function judge(watch: Watch, results: readonly string[] | undefined, nowMs: number): Verdict {
   const { checks, startedMs } = watch
   if (results === undefined) return { kind: nowMs - watch.heardMs >= SILENT_MS ? 'unknown' : 'open' }

@@ -10,7 +10,10 @@ export type Costs = {
   earlierCost?: Cost
 }
 
-/** @returns Whether more of the disks has arrived. */
+/**
+ * Merges a cost that the destination has reported into the totals.
+ * @returns Whether more of the disks has arrived.
+ */
 export function noteCost(costs: Costs, reported: Cost): boolean {
   const { since = 0 } = reported
   if (since > (costs.cost.since ?? Infinity)) costs.cost = costs.earlierCost = interrupted(costs.cost)
@@ -29,7 +32,10 @@ export function noteCost(costs: Costs, reported: Cost): boolean {
   return now.doneBytes > before.doneBytes
 }
 
-/** What was still missing belongs to the download that follows. */
+/**
+ * Closes the cost of a download that a restart interrupted. The bytes that were still missing are counted by the next
+ * download.
+ */
 const interrupted = (cost: Cost): Cost => ({
   ...cost,
   doneBytes: cost.totalBytes,

@@ -9,9 +9,9 @@
  *
  * A hand-over that overtakes the last of the guest's memory is kept in `awaiting` until the guest is held here.
  *
- * It stores no progress: after a restart the source repeats what it waits for, verified chunks are in the store, and the
- * take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an offer that was
- * made in the log's current generation.
+ * The destination stores no progress. After a restart the source repeats its unanswered message, verified chunks are in
+ * the store, and the take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an
+ * offer that was made in the log's current generation.
  */
 import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
 import type { DiskWork } from '../../protocols/disk-work.ts'
@@ -28,9 +28,12 @@ import {
   type MoveOptions,
 } from '../../protocols/move/messages.ts'
 
-/** What the source tells of the VM: to make its machine ready, or to take it, with or without its memory. */
+/**
+ * A message in which the source describes the VM. It asks the destination to start a machine for the guest's memory, or
+ * to take the VM with or without its memory.
+ */
 export type Offer = Message & { kind: 'offer' | 'make-ready' | 'hand-over' }
-/** What a source sends. */
+/** Any message that the source sends to the destination. */
 export type Order = (Message & { kind: 'seed' }) | Offer
 
 const ORDERS: ReadonlySet<Message['kind']> = new Set(['seed', 'make-ready', 'offer', 'hand-over'])
@@ -39,14 +42,17 @@ export const isForDestination = (message: Message): message is Order => ORDERS.h
 export type Destination = {
   readonly m: string
   readonly vm: string
-  /** Limit for this move's downloads. Kept here, because a restarted source does not know it. */
+  /** The rate limit for this move's downloads. The destination keeps it, because a restarted source does not know it. */
   readonly bytesPerSecond: number | undefined
-  /** What it has, or fetches, while the guest runs at the source, with the number of the round. */
+  /** The disk images of pre-copy round number `round`. The destination fetches them while the guest runs at the source. */
   seeds: DiskState
   round: number
-  /** What the VM's disks began from. It stays until the move has ended: its chunks make up most of the later images. */
+  /**
+   * The base images of the VM's disks. They are kept until the move has ended, because their chunks make up most of the
+   * later images.
+   */
   readonly base: DiskState
-  /** Images of the round before. */
+  /** The images of the previous round, which are discarded once the current images are fetched. */
   older: DiskState
   phase:
     | 'seeding'
@@ -59,38 +65,47 @@ export type Destination = {
     | 'taken'
     | 'dropped'
   offer: Offer | undefined
-  /** As the source named them first. Kept here, because a restarted source does not know them. */
+  /**
+   * The move's options from the source's first message. The destination keeps them, because a restarted source does not
+   * know them.
+   */
   readonly wishes: MoveOptions | undefined
-  /** Why this host cannot take the guest while it runs; empty when it can; set by the shell before each event. */
+  /**
+   * The reason why this host cannot take the guest while it runs, or empty if it can. The caller sets it before each
+   * event.
+   */
   whyCold?: string | undefined
-  /** The attempt whose memory this host holds; set by the shell before each event. */
+  /** The number of the attempt whose guest memory this host holds. The caller sets it before each event. */
   holds?: number | undefined
-  /** Images on which this host has started a machine for the guest's memory; set by the shell before each event. */
+  /** The images on which this host has started a machine for the guest's memory. The caller sets them before each event. */
   readied?: readonly string[] | undefined
-  /** Of the machine that waits. */
+  /** The address at which the waiting machine accepts QEMU's own migration stream. */
   direct?: DirectAddress | undefined
-  /** Set by the shell before each event. */
+  /** The wall-clock time. The caller sets it before each event. */
   wallMs?: number | undefined
-  /** Of this host on the VM's disks; set by the shell before each event. */
+  /** The progress of this host's current work on the VM's disks. The caller sets it before each event. */
   work?: DiskWork | undefined
   /** Cost of the finished downloads. */
   spent: Cost
   /** Cost of the running download; undefined when there is none. */
   current: Cost | undefined
-  /** Downloads in a row that have failed because nothing arrived. */
+  /** The number of consecutive downloads that have failed because no data arrived. */
   stalls: number
-  /** Reason of the refusal; empty if there is none. */
+  /** The reason why this host refused the move, or empty if it has not refused. */
   why: string
-  /** The refusal says nothing against the host: the same move may succeed now. */
+  /** Whether the refusal had a temporary cause, so that the same move may succeed if it is retried. */
   mayRepeat: boolean
-  /** The guest was seen running, or is placed if it should not run. */
+  /**
+   * Whether the guest was seen running on this host. For a VM that should not run, it is enough that the VM is placed
+   * here.
+   */
   isRunning: boolean
   began?: Began | undefined
-  /** Why the guest of a VM that was taken did not start; set by the shell before each event. */
+  /** The reason why the guest did not start after the take. The caller sets it before each event. */
   startFailure?: string | undefined
-  /** Generation of the owning group, as this host knows it; set by the shell before each event. */
+  /** The generation of the group that owns the VM, as this host knows it. The caller sets it before each event. */
   generation?: number | undefined
-  /** Generation in which the offer arrived; NO_GENERATION when the offer does not count in the current one. */
+  /** The generation in which the offer arrived, or NO_GENERATION if the offer is not valid in the current generation. */
   offeredIn?: number | undefined
 }
 
@@ -101,7 +116,7 @@ export type DestinationEvent =
   | { readonly kind: 'prepared' }
   /** The machine waits for the guest's memory. */
   | { readonly kind: 'awaiting'; readonly attempt: number; readonly direct?: DirectAddress | undefined }
-  /** A guest of this host has changed: `holds` may name the attempt now. */
+  /** The state of a guest on this host has changed, so the awaited memory may have arrived (see `holds`). */
   | { readonly kind: 'guest-changed' }
   | { readonly kind: 'failed'; readonly failure: Failure }
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled' }
@@ -120,17 +135,23 @@ export type DestinationEffect =
   | { readonly kind: 'ready'; readonly offer: Message & { kind: 'make-ready' } }
   | { readonly kind: 'take'; readonly offer: Offer }
   | { readonly kind: 'send'; readonly message: Message }
-  /** Images that only this move needed, and needs no more. */
+  /** Deletes images that only this move needed and that it has finished with. */
   | { readonly kind: 'discard'; readonly images: DiskState }
   /** Ends a running download, and removes what was prepared and belongs to no VM. */
   | { readonly kind: 'drop' }
 
 const NO_GENERATION = -1
 
-/** Outlasts a link that is cut for some seconds, and a source that is busy for a minute. The guest runs on meanwhile. */
+/**
+ * The number of consecutive stalled downloads at which the move is refused. The retries outlast a link that is cut for
+ * some seconds, or a source that is busy for a minute. The guest keeps running meanwhile.
+ */
 const STALLS_MAX = 3
 
-/** The first message of the source creates the destination. @param since The time by the wall clock. */
+/**
+ * Creates the destination's state from the source's first message.
+ * @param since The current wall-clock time.
+ */
 export function startDestination(message: Order, since?: number): Destination {
   return {
     m: message.m,
@@ -154,7 +175,8 @@ export function startDestination(message: Order, since?: number): Destination {
 
 export function stepDestination(destination: Destination, event: DestinationEvent): DestinationEffect[] {
   const { phase } = destination
-  // Even if the group returns to that generation: the source may have withdrawn the offer in between.
+  // A change of generation voids the offer. It stays void even if the group returns to its generation, because the
+  // source may have withdrawn it in between.
   if (destination.offeredIn !== destination.generation) destination.offeredIn = NO_GENERATION
   switch (event.kind) {
     case 'message':
@@ -194,9 +216,10 @@ export function stepDestination(destination: Destination, event: DestinationEven
       return [progress(destination), ...take(destination)]
 
     case 'failed': {
-      // The log settles a refused take. Any other failure must be reported to the source.
+      // Once the take is proposed, only the log decides the outcome. An earlier failure must be reported to the source.
       if (phase === 'taking' || phase === 'taken' || phase === 'dropped') return []
-      // This host runs as many downloads as it may. A guest that is down is better off started at its source again.
+      // This host is at its limit of concurrent downloads, so the move waits. If the guest is already shut down, the
+      // move is refused instead, so that the source restarts the guest.
       if (event.failure.code === 'PEER_BUSY' && (phase === 'seeding' || phase === 'fetching')) {
         if (!isDown(destination)) return awaitSeed(destination)
         destination.mayRepeat = true
@@ -233,7 +256,10 @@ export function stepDestination(destination: Destination, event: DestinationEven
 export const isDown = ({ offer, phase }: Destination): boolean =>
   phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
 
-/** The next seed or offer of the source starts the download again. It shows that the source can be reached, and stored chunks are not fetched again. */
+/**
+ * Ends the failed download and waits for the source's next seed or offer, which restarts it. That message shows that
+ * the source is reachable. Chunks that are stored already are not fetched again.
+ */
 function awaitSeed(destination: Destination): DestinationEffect[] {
   const { spent, current = NO_COST } = destination
   const { compressedBytes, wireBytes } = current
@@ -244,11 +270,11 @@ function awaitSeed(destination: Destination): DestinationEffect[] {
   return []
 }
 
-/** The source adds that the VM cannot move. */
+/** Returns the reason for a refusal as text. It leaves out that the VM cannot move, because the source adds those words. */
 function reasonOf({ seeds }: Destination, failure: Failure): string {
   if (failure.code === 'MOVE_REFUSED') return spelled({ why: failure.why }).why
   if (failure.code !== 'NO_SOURCE') return describeFailure(failure)
-  // The image of a running guest's disk has no name that an operator could look up.
+  // The message names the disk, because the image of a running guest's disk has no name that an operator could look up.
   const disk = seeds.findIndex(({ image }) => image === failure.image)
   const chunks = failure.missing === 1 ? '1 chunk' : `${failure.missing} chunks`
   return `${chunks} of disk ${Math.max(0, disk)} did not arrive: no peer that can be reached sends the rest`
@@ -260,7 +286,10 @@ const isOffer = (message: Message): message is Message & { kind: 'offer' | 'hand
 const attemptOf = (offer: Offer | undefined): number | undefined =>
   offer === undefined || offer.kind === 'offer' ? undefined : offer.attempt
 
-/** The source repeats its offer until the outcome is known, so each offer names its generation. */
+/**
+ * Records the latest offer, and whether it was made in the current generation. The source repeats its offer until the
+ * outcome is known, and each offer names its generation.
+ */
 function renewOffer(destination: Destination, offer: Offer): void {
   const { generation } = destination
   destination.offeredIn = (offer.generation ?? generation) === generation ? generation : NO_GENERATION
@@ -312,11 +341,15 @@ function receive(destination: Destination, message: Message): DestinationEffect[
       return [{ kind: 'pull', images: message.images, bytesPerSecond }]
 
     default:
-      return [] // Only sources hear the rest.
+      return [] // The other kinds of message are addressed to the source.
   }
 }
 
-/** A source that was rolled back to the first release offers the images of its promise, which were meant to go with the memory. */
+/**
+ * Detects an offer without memory whose images lack the guest's last writes. A source that was rolled back to the first
+ * release makes such an offer: it offers the images in its promise, which are valid only together with the migration
+ * stream.
+ */
 const lacksLastWrites = (
   { readied }: Destination,
   { images, isFinal }: Message & { kind: 'offer' },
@@ -328,10 +361,16 @@ function refuse(destination: Destination, why: string): DestinationEffect[] {
   return [{ kind: 'drop' }, refused(destination)]
 }
 
-/** The images of a round are here. A machine that waits for memory is given up when the source goes back to the rounds. */
+/**
+ * The phases in which the images of a round are complete on this host. If the source starts another round, a machine
+ * that waits for memory is given up.
+ */
 const READY: ReadonlySet<Destination['phase']> = new Set(['seeded', 'readying', 'awaiting'])
 
-/** After a restart of this host: nothing is being fetched, and the last message tells what is needed. */
+/**
+ * Returns whether no download has started yet, as after a restart of this host. The source's next message then says
+ * what to fetch.
+ */
 const isIdle = ({ phase, current }: Destination): boolean => phase === 'seeding' && current === undefined
 
 function makeReady(destination: Destination, message: Message & { kind: 'make-ready' }): DestinationEffect[] {
@@ -348,7 +387,10 @@ function makeReady(destination: Destination, message: Message & { kind: 'make-re
   return [progress(destination), { kind: 'ready', offer: message }]
 }
 
-/** The source holds the guest, and has offered it. */
+/**
+ * Handles a hand-over, in which the source offers a paused guest. Proposes the take once this host holds the guest's
+ * memory.
+ */
 function takeHeld(destination: Destination, message: Message & { kind: 'hand-over' }): DestinationEffect[] {
   if (destination.holds !== message.attempt) {
     const isAwaited = destination.phase === 'awaiting' && attemptOf(destination.offer) === message.attempt
@@ -363,7 +405,7 @@ function takeHeld(destination: Destination, message: Message & { kind: 'hand-ove
   return [progress(destination), ...take(destination)]
 }
 
-/** The source still asks after the take: it has not heard whether the guest runs. */
+/** Answers an offer that is repeated after the take, which means that the source has not heard whether the guest runs. */
 function confirm(destination: Destination): DestinationEffect[] {
   if (destination.isRunning) return [{ kind: 'send', message: running(destination) }]
   return destination.startFailure === undefined ? [] : [progress(destination)]

@@ -20,7 +20,10 @@ export function endPause(downtime: Downtime, atMs: number): void {
   downtime.sinceMs = undefined
 }
 
-/** A message has arrived that was sent at `theirMs`. With `isFirst`, older ones no longer count: clocks drift. */
+/**
+ * Updates the clock offset from a message that was sent at `theirMs` by the destination's clock. `isFirst` discards
+ * earlier samples, because clocks drift.
+ */
 export function compareClocks(
   downtime: Downtime,
   nowMs: number,
@@ -31,7 +34,10 @@ export function compareClocks(
     downtime.offsetMs = Math.min(nowMs - theirMs, isFirst ? Infinity : downtime.offsetMs)
 }
 
-/** The destination has reported that the guest runs. One of an earlier version does not say since when. */
+/**
+ * Ends the last pause when the destination reports that the guest runs. Older releases do not report since when, so the
+ * pause then ends at `nowMs`.
+ */
 export function endLastPause(
   downtime: Downtime,
   began: Began | undefined,

@@ -1,14 +1,15 @@
 /**
- * Whether a guest keeps its memory during its move, and whether the move is refused instead. Decided before the move begins
- * (node/features/moves/move.ts), and again before the guest changes hosts.
+ * Decides whether a guest keeps its memory during its move, and whether the move is refused instead. The decision is
+ * made before the move begins (node/features/moves/move.ts), and again before the guest changes hosts.
  *
- * Invariant: a guest is shut down only in mode cold, or in mode auto while it runs. It arrives in the state that it is in.
+ * Invariant: a guest is shut down only in mode cold, or in mode auto while it runs. It arrives in the state that it is
+ * in.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { Engine, Rest, MoveOptions } from '../../protocols/move/messages.ts'
 
 /**
- * What a move finds on the VM's host.
+ * The state of the guest on the VM's current host.
  *
  *   paused   by an operator              held   by this move
  *   stuck    paused by a fault           off    stays off: it is wanted stopped, has shut itself down, or waits for an operator
@@ -26,17 +27,20 @@ type Asked = { readonly mode: MoveOptions['mode']; readonly pauseMsMax?: number 
 export type Known = Asked & {
   readonly guest: GuestState
   readonly wanted: 'running' | 'stopped'
-  /** Why its spec rules out a live move to any host. */
+  /** The reason why the VM's spec rules out a live move to any host. */
   readonly limit?: string | undefined
-  /** What runs the guest now; undefined when it cannot send running guests. */
+  /** The engine that runs the guest at the source, or undefined if the source cannot migrate running guests. */
   readonly engine: Engine | undefined
-  /** The destination's reason; empty when it can take the guest while it runs, undefined without an answer, as from earlier versions. */
+  /**
+   * The destination's reason why it cannot take the running guest, or empty if it can. It is undefined if the
+   * destination has not said, as with older releases.
+   */
   readonly answered: string | undefined
-  /** The destination leaves a guest paused, asleep or off, which earlier versions do not. */
+  /** Whether the destination preserves a guest's power state (paused, asleep or off). Older releases do not. */
   readonly keepsRest: boolean | undefined
 }
 
-/** Why the guest has to be off; empty when it can keep its memory. */
+/** Returns the reason why the guest must be shut down for the move, or an empty string if it can keep its memory. */
 export function whyCold({ mode, guest, engine, answered, keepsRest, limit }: Known): string {
   if (mode === 'cold') return 'it was asked for'
   if (limit !== undefined) return limit
@@ -48,7 +52,10 @@ export function whyCold({ mode, guest, engine, answered, keepsRest, limit }: Kno
   return answered
 }
 
-/** Why the move would not do what was asked, or would change the guest's state. @param to As the operator named it. */
+/**
+ * Returns a failure if the move could not run in the requested mode, or would change the guest's power state.
+ * @param to The destination, as the operator named it.
+ */
 export function whyRefused(vm: string, known: Known, to = ''): Failure | undefined {
   const { guest, keepsRest, mode, pauseMsMax } = known
   const refused = (why: string, next: string): Failure => ({ code: 'MOVE_REFUSED', vm, why, next })
@@ -67,12 +74,12 @@ export function whyRefused(vm: string, known: Known, to = ''): Failure | undefin
   return undefined
 }
 
-/** What the destination has to know besides the wanted state. */
+/** Returns the power state that the destination must preserve for a VM that is wanted running: paused, asleep or off. */
 export function restOf({ guest, wanted }: Pick<Known, 'guest' | 'wanted'>): Rest | undefined {
   return wanted === 'running' && (isResting(guest) || guest === 'off') ? guest : undefined
 }
 
-/** How a guest moves that was asked to move in this mode. */
+/** Returns the actual mode of a move, from the requested mode and from whether the guest's memory is sent. */
 export const modeOf = (
   asked: MoveOptions['mode'] | undefined,
   isMemorySent: boolean,

@@ -1,13 +1,22 @@
-/** Moves whose source was restarted before they began. Apart from source.ts, because every command loads this file. */
+/**
+ * Moves whose source was restarted before they began. This is separate from source.ts, because every command loads this
+ * file.
+ */
 import type { Failure } from '../../protocols/errors.ts'
 import type { Phase } from './source.ts'
 
-/** The phases before the VM's mark is committed. After a restart of the source in one of them, only its job knows the move. */
+/**
+ * The phases before the log marks the VM as moving. If the source restarts in one of these phases, the move's job is
+ * the only record of the move.
+ */
 export const UNMARKED: ReadonlySet<string> = new Set<Phase>(['reserving', 'intending', 'marking'])
-/** Why such a move has ended, if it cannot begin again. */
+/** The reason given for a move that a restart interrupted before it began, and that cannot be started again. */
 export const NOT_BEGUN = 'its source was restarted before it began'
 
-/** The failure of such a move. @param to As an operator would name it. */
+/**
+ * Returns the failure of a move whose source restarted before the move began.
+ * @param to The destination, as an operator would name it.
+ */
 export const notBegun = (vm: string, to: string): Failure => ({
   code: 'MOVE_CANCELLED',
   vm,
