@@ -1,6 +1,9 @@
 /**
- * Finds what an operator named: by a name, `site/name`, an id, or the first characters of an id (4 or more). A name without a site
- * is searched in this site first, then in the mesh. All of it reads this peer's copies: only vms/resolver.ts can tell that a VM is gone.
+ * Finds the VM, peer or other item that an operator named by a name, `site/name`, an id, or the first or last
+ * characters of an id (4 or more).
+ *
+ * A name without a site is searched in this site first, then in the mesh. These functions read only this peer's copies
+ * of the state, which may lag. Only resolver.ts can tell that a VM is gone.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -16,9 +19,9 @@ import type { VmView } from '../rpc/views.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
-/** Fewer characters of an id are not looked up. */
+/** The fewest characters by which a part of an id is looked up. */
 export const PREFIX_MIN = 4
-/** Choices that one message lists. */
+/** The most choices that the message about an ambiguous name lists. */
 export const CHOICES_MAX = 8
 
 export function splitName(typed: string): { site: string | undefined; name: string } {
@@ -28,7 +31,7 @@ export function splitName(typed: string): { site: string | undefined; name: stri
 
 export const fullNameOf = ({ name, site }: Omit<Named, 'id'>): string => `${site}/${name}`
 
-/** The site that has a VM, or had it last. Undefined if that is no site of this mesh. */
+/** Returns the name of the site that has a VM or had it last, or undefined if that site is not in this mesh. */
 export const homeNameOf = ({ agreement: { mesh } }: Context, vm: VmId): string | undefined =>
   mesh.state.sites[homeOf(mesh.state, vm).site]?.name
 
@@ -46,13 +49,13 @@ export function find<T extends Named>(
     near.filter((each) => each.id === name),
     name.length >= PREFIX_MIN ? near.filter(({ id }) => id.startsWith(name) || id.endsWith(name)) : [],
   ]
-  // The replicas of a deleted VM have the same name as those of its successor.
+  // The replicas of a deleted VM have the same name as those of its successor, so such choices are listed by id.
   const isRepeated = (one: T): boolean =>
     near.some((each) => each.id !== one.id && each.name === one.name && each.site === one.site)
   return theOne(what, typed, tries, (each) => (isRepeated(each) ? each.id : fullNameOf(each)))
 }
 
-/** `find` for what belongs to no site. An item without a name is shown by its id. */
+/** Like `find`, for items that belong to no site. An item without a name is shown by its id. */
 export function findInMesh<T extends Omit<Named, 'site'>>(
   what: string,
   typed: string,
@@ -63,7 +66,10 @@ export function findInMesh<T extends Omit<Named, 'site'>>(
   return found.ok ? ok(found.value.item) : found
 }
 
-/** The item of the first try that has any; AMBIGUOUS if that has several. Items with the same `keyOf` count as one. */
+/**
+ * Returns the single item of the first list in `tries` that is not empty. Fails with AMBIGUOUS if that list has several
+ * items. Items with the same `keyOf` count as one.
+ */
 export function theOne<T>(
   what: string,
   typed: string,
@@ -78,7 +84,7 @@ export function theOne<T>(
   return failed({ code: 'AMBIGUOUS', what, name: typed, choices: found.slice(0, CHOICES_MAX).map(nameOf) })
 }
 
-/** VMs of this site, and those of other sites that this peer has heard of. */
+/** Returns the VMs of this site, and the VMs of other sites that this peer has heard of. */
 export function reportedVms(context: Context): FoundVm[] {
   const { agreement, config, observation } = context
   const own = Object.values(agreement.site.state.vms).map(({ id, name, host }) => ({
@@ -115,7 +121,7 @@ function allPeers({ agreement }: Context): FoundPeer[] {
   }))
 }
 
-/** VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
+/** Returns the VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
 export function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
   return movesHome(mesh.state)
     .filter(({ to }) => to !== config.identity.site)
@@ -128,7 +134,7 @@ export function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
     }))
 }
 
-/** A VM that the mesh's log has given to this site, whose own log does not have it yet. */
+/** Finds a VM that the mesh's log has given to this site, but that the site's own log does not have yet. */
 export function findArrivingVm({ agreement, config }: Context, typed: string): VmId | undefined {
   const { site, siteName } = config.identity
   const { state } = agreement.site
@@ -156,7 +162,10 @@ export function findVm(context: Context, typed: string): Outcome<FoundVm> {
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
   find('peer', typed, allPeers(context), context.config.identity.siteName)
 
-/** `findPeer` for a peer that has to answer. `what` needs it. @throws GodwitError */
+/**
+ * Like `findPeer`, but also fails if the peer is asleep. `what` names the operation that needs the peer.
+ * @throws GodwitError
+ */
 export function findAwakePeer(context: Context, typed: string, what: string): FoundPeer {
   const peer = must(findPeer(context, typed))
   if (context.observation.liveness.isAsleep(peer.id)) refuse(hostAsleep(context, peer.id, what))
@@ -169,7 +178,7 @@ export const hostAsleep = (context: Context, host: PeerId, vm: string): Failure 
   vm,
 })
 
-/** What `--to` names: a site, a peer, or with auto this site. */
+/** Resolves the value of `--to`, which is a site, a peer, or `auto` for this site. */
 export function findTarget(
   context: Context,
   to: string,
@@ -181,13 +190,15 @@ export function findTarget(
   return peer.failure.code === 'NOT_FOUND' ? failed({ ...peer.failure, what: 'peer or site' }) : peer
 }
 
-/** The peers of a site that this peer is connected to, or would be on demand, by id. */
+/** Returns the ids of a site's peers to which this peer is connected, or would connect on demand. */
 export function connectedOf({ agreement, observation }: Context, site: string): PeerId[] {
   return peersOfSite(agreement.mesh.state, site).filter((peer) => observation.liveness.reaches(peer))
 }
 
 /**
- * After `peer replace` the mesh's log is empty here, but this peer knows itself and the hosts of its site. A removed peer may still have VMs.
+ * Returns the name of a peer, or the end of its id if the name is unknown. After `peer replace` the mesh's log is empty
+ * here, but this peer knows itself and the hosts of its site. Removed peers are looked up too, because they may still
+ * have VMs.
  */
 export function nameOfPeer({ agreement, config }: Context, peer: PeerId): string {
   const { peer: self, peerName } = config.identity
@@ -196,14 +207,17 @@ export function nameOfPeer({ agreement, config }: Context, peer: PeerId): string
   return known?.name ?? (peer === self ? peerName : peer.slice(-8))
 }
 
-/** For messages, and for commands that they suggest. */
+/** Returns a name that identifies the peer in the whole mesh, for messages and the commands that they suggest. */
 export const uniqueNameOf = (context: Context, peer: PeerId): string =>
   uniqueName(context.agreement.mesh.state, peer) ?? nameOfPeer(context, peer)
 
 type Peers = Readonly<Record<string, PeerId | readonly PeerId[]>>
 type Names<P extends Peers> = { [K in keyof P]: P[K] extends string ? string : string[] }
 
-/** Fields of a view that name peers, and its `withSite` (views.ts) if a name repeats in the mesh. An empty id stays empty. */
+/**
+ * Turns peer ids into the name fields of a view. Adds `withSite` (views.ts) if a name repeats in the mesh. An empty id
+ * stays empty.
+ */
 export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P> & { withSite?: Names<P> } {
   const namesBy = (name: typeof nameOfPeer): Names<P> => {
     const one = (id: PeerId): string => (id === '' ? '' : name(context, id))
@@ -217,7 +231,7 @@ export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P>
   return isDeepStrictEqual(names, withSite) ? names : { ...names, withSite }
 }
 
-/** Whether a request can be sent to the peer, which may be this one. */
+/** Whether a request can be sent to the peer. This peer can always ask itself. */
 export const canAsk = ({ config, observation }: Context, peer: PeerId): boolean =>
   peer === config.identity.peer || observation.liveness.reaches(peer)
 

@@ -16,16 +16,20 @@ import { attemptIsolated, type Routine, routineOf, type Runner, sleep, spawn } f
 import { Tasks } from '../base/tasks.ts'
 
 export type Loop<C> = {
-  /** As `godwit doctor` and the metrics show it. */
+  /** The name of the loop in `godwit doctor` and in the metrics. */
   readonly name: string
   readonly on: 'every-peer' | 'site-leader' | 'mesh-leader'
-  /** It continues on a peer that was removed from its mesh, for the guests that run on there. */
+  /** Whether the loop continues on a peer that was removed from its mesh, to serve the guests that still run there. */
   readonly outlastsRemoval?: true
-  /** The feature level that it needs: of the mesh's group on the mesh's leader, otherwise of the site's. */
+  /**
+   * The feature level that the loop needs. It applies to the mesh's group for a `mesh-leader` loop, and otherwise to
+   * the site's group.
+   */
   readonly level?: number
   /**
-   * Whether there is work, or the keys that each need passes of their own. It is asked after each change of agreed state or of a guest,
-   * after each pass and every LOOK_MS, so it must be cheap. A loop that watches the time stays due.
+   * Returns whether there is work, or a list of keys that each need passes of their own. It is called after each change
+   * of replicated state or of a guest, after each pass and every LOOK_MS, so it must be cheap. A loop that watches the
+   * time stays due.
    */
   readonly due: (context: C) => boolean | readonly string[]
   /** The pause before each pass. */
@@ -33,16 +37,22 @@ export type Loop<C> = {
   /** The additional pause after a pass that has failed. */
   readonly retryMs?: number
   readonly run: (context: C, key: string) => Routine<Rest | void> | Rest | void
-  /** For work with a backoff of its own, which is not due between its attempts: whether some of it still fails. */
+  /**
+   * Returns whether some work still fails. A loop needs this if its work has its own backoff, and so is not due between
+   * attempts.
+   */
   readonly isFailing?: (context: C) => boolean
-  /** Forgets what the passes have remembered, when this peer loses the leadership or stops. */
+  /** Clears the state that the passes have kept. It is called when this peer loses the leadership or stops. */
   readonly end?: (context: C) => void
 }
 
-/** There is nothing to do until the next change, or for this long. */
+/** The result of a pass that has nothing to do until the next change, or until `restMs` has passed. */
 export type Rest = {
   readonly restMs: number
-  /** Why work fails that the passes have spawned, and repeat by themselves. It is recorded like the failure of a pass. */
+  /**
+   * The failure of background work that the passes have spawned and retry themselves. It is recorded like the failure
+   * of a pass.
+   */
   readonly failure?: Failure | undefined
 }
 
@@ -51,7 +61,7 @@ export type LoopFailure = {
   readonly code: Failure['code']
   readonly why: string
   readonly atMs: number
-  /** Failed passes since this peer started. */
+  /** The number of failed passes since this peer started. */
   readonly count: number
   /** Whether work that has failed is still to be done. */
   readonly isFailing: boolean
@@ -82,13 +92,16 @@ export class Loops<C extends Peer> {
     this.update()
   }
 
-  /** Something has changed. Entries come in batches, so the loops look at the end of the turn. */
+  /**
+   * Tells all loops that something has changed. Log entries come in batches, so the loops check for work once, at the
+   * end of the event loop's turn.
+   */
   update(): void {
     this.#tasks.soon('update', 0, () => this.#loops.forEach((loop) => loop.changed()))
     this.#keepLooking()
   }
 
-  /** Something has changed that concerns only this loop. */
+  /** Tells the named loop of a change that concerns no other loop. */
   wake(name: string): void {
     this.#loops.find(({ row }) => row.name === name)?.changed()
   }
@@ -105,7 +118,7 @@ export class Loops<C extends Peer> {
     for (const loop of this.#loops) loop.stop()
   }
 
-  /** By the name of each loop; undefined for one that has never failed. */
+  /** Returns the last failure of each loop by the loop's name, or undefined for a loop that has never failed. */
   failures(): Map<string, LoopFailure | undefined> {
     return new Map(this.#loops.map((loop) => [loop.row.name, loop.failure()]))
   }
@@ -169,7 +182,7 @@ class RunningLoop<C extends Peer> {
       const { failure, restMs } = outcome.value ?? { restMs: spinMs }
       if (failure === undefined) this.#failing.delete(key)
       else if (failure !== this.#failing.get(key)) this.#noteFailure(key, failure)
-      // The pass may not have seen a change that came while it ran.
+      // The loop does not pause if a change came during the pass, because the pass may have missed that change.
       if (restMs > 0 && changes === this.#changes) this.#rest(key, restMs)
     } else {
       this.#noteFailure(key, outcome.failure)
@@ -184,7 +197,7 @@ class RunningLoop<C extends Peer> {
     try {
       return yield* routineOf(this.row.run, this.#context, key)
     } finally {
-      // A pass that outlasts the leadership may have remembered more.
+      // A pass that outlasts the leadership may have stored more state, so `end` runs again.
       if (!this.#wasActive) this.row.end?.(this.#context)
     }
   }
@@ -221,9 +234,15 @@ class RunningLoop<C extends Peer> {
   }
 }
 
-/** A bug that repeats writes a stack to the journal at each pass. */
+/**
+ * The pause after a pass that hit a bug. It is long because a recurring bug writes a stack trace to the journal at each
+ * pass.
+ */
 export const AFTER_BUG_MS = 30_000
-/** For work that becomes due without a reported change. */
+/** The interval at which loops check for work that becomes due without a reported change. */
 const LOOK_MS = 5_000
-/** Between two passes of a loop without a delay while nothing changes. It would otherwise take a whole CPU. */
+/**
+ * The pause between the passes of a loop that has no delay, while nothing changes. Without it the loop would use a
+ * whole CPU.
+ */
 const SPIN_MS = 100

@@ -1,4 +1,7 @@
-/** Transfers with servers outside the mesh. At a metered site they are counted, and wait for its budget, unless the server is on its LAN. */
+/**
+ * Runs transfers with servers outside the mesh. At a metered site the transfers are counted and wait for the site's
+ * budget, unless the server is on the site's LAN.
+ */
 import { type Done, refuse } from '../../protocols/outcome.ts'
 import type { Purpose } from '../../protocols/traffic.ts'
 import { contains } from '../drivers/network/bridge-subnets.ts'
@@ -7,12 +10,12 @@ import type { Context } from './context.ts'
 import { cancellable, type Routine, suspend } from '../base/routine.ts'
 
 type Outside<T> = {
-  /** Of the server. Any other text stands for the internet. */
+  /** The URL of the server. A text that is no URL stands for a server on the internet. */
   readonly url: string
   readonly purpose: Purpose
   readonly onWait: OnWait
   readonly signal: AbortSignal
-  /** `count` gets the bytes since its last call. */
+  /** Starts the transfer, which calls `count` with the bytes transferred since the previous call. */
   readonly start: (count: (bytes: number) => void, done: Done<T>) => { cancel(): void }
 }
 
@@ -29,7 +32,7 @@ export function* transferOutside<T>(
   return yield* cancellable(signal, (done) => budgets.persist(budgets.interruptible(counted), onWait, done))
 }
 
-/** Whether the server is in a subnet of this host. The clients of a torrent may be anywhere. */
+/** Whether the server is in a subnet of this host. False for a torrent, whose clients may be anywhere. */
 function* isOnLan(host: Context['ports']['host'], url: string): Routine<boolean> {
   const { hostname = '', pathname = '' } = URL.parse(url) ?? {}
   if (hostname === '' || /\.torrent$/i.test(pathname) || host.resolve === undefined) return false

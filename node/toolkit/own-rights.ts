@@ -1,4 +1,7 @@
-/** What this peer's site may ask of others. They check it themselves; this only spares requests that they would refuse. */
+/**
+ * Checks what this peer's site may ask of other sites. Those sites enforce the rights themselves, so these checks only
+ * avoid requests that would be refused.
+ */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Rights } from '../state/rights.ts'
@@ -7,14 +10,17 @@ import type { Context } from './context.ts'
 
 type Own = Pick<Context, 'agreement' | 'config'>
 
-/** A list of the whole mesh leaves the other sites out. */
+/** Whether this peer's site may view the given site. Lists of the whole mesh leave out the sites that it may not view. */
 export const seesSite = ({ agreement, config }: Own, site: string): boolean =>
   hasRole(agreement.mesh.state, config.identity.site, 'viewer', site)
 
 export const seesPeer = (own: Own, peer: PeerId): boolean =>
   seesSite(own, own.agreement.mesh.state.peers[peer]?.site ?? own.config.identity.site)
 
-/** @param at The id of a site; without it, the whole mesh. */
+/**
+ * Returns a failure if this peer's site lacks the role.
+ * @param at The id of the site at which the role is needed. The default is the whole mesh.
+ */
 export function lacksRole(own: Own, what: string, role: Rights['role'], at?: string): Failure | undefined {
   const [{ state }, { site, siteName }] = [own.agreement.mesh, own.config.identity]
   if (hasRole(state, site, role, at)) return undefined

@@ -10,7 +10,7 @@ import type { MeshState } from '../state/mesh.ts'
 import { fullName, uniqueName } from '../state/peer-names.ts'
 
 const TEXTS = ['why', 'error', 'text', 'cause', 'warning', 'warnings']
-/** With the fields of nested views that have more. */
+/** The fields that are searched: the texts, and the nested views that contain more texts. */
 const VISITED = [
   ...TEXTS,
   'vm',
@@ -47,14 +47,17 @@ function visit(mesh: MeshState, value: unknown, isText: boolean): unknown {
     const field = visit(mesh, view[key], TEXTS.includes(key))
     if (field !== view[key]) view = { ...view, [key]: field }
   }
-  // A step of a plan has a whole failure.
+  // The `refusal` of a plan's step is a whole `Failure`, not a text.
   const { refusal } = view
   return typeof refusal === 'object' && refusal !== null
     ? { ...view, refusal: withNames(mesh, refusal) }
     : view
 }
 
-/** Undefined also for a removed peer whose name a spare has taken: in a command that name would mean the spare. */
+/**
+ * Returns the unique name of a peer, if known. Returns undefined for a removed peer whose name a replacement has taken,
+ * because in a command that name would mean the replacement.
+ */
 function nameOf(mesh: MeshState, id: string): string | undefined {
   const full = fullName(mesh, id)
   const isTaken =

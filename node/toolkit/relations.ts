@@ -1,6 +1,7 @@
 /**
- * What other sites may have of the data on this host, if they are limited or this host is closed to them. Data follows a relation: a site
- * gets the points and disks of its own VMs, of those that are coming to it, and what this host has offered it.
+ * Decides which data of this host another site may read, if that site is limited or this host is closed to it. Such a
+ * site gets the recovery points and disks of its own VMs and of the VMs that are moving to it, and the data that this
+ * host has offered it.
  */
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import { OFFERS_MAX } from '../../protocols/limits.ts'
@@ -14,13 +15,19 @@ type Context = Pick<OfPeer, 'agreement' | 'config' | 'memories'> & {
   readonly ports: Pick<OfPeer['ports'], 'clock'>
 }
 
-/** Requests that ask their receiver to fetch the images that they name, and questions whose answers name such images. */
+/**
+ * The messages that count as offers: requests that ask their receiver to fetch the images that they name, and answers
+ * that name such images.
+ */
 export const OFFERING: Readonly<Record<'requests' | 'answers', ReadonlySet<string>>> = {
   requests: new Set(['replica.offer', 'move.cost', 'backup.revive', 'vm.create-here', 'image.pin']),
   answers: new Set(['point.read', 'backup.capture', 'image.find']),
 }
 
-/** A request is repeated until it has its effect, so a restart loses nothing. */
+/**
+ * The offers that this peer has made. They are kept only in memory: a request is repeated until it has its effect, so a
+ * restart loses nothing.
+ */
 const offersAt = memory<Set<string>, Context>(() => new Set())
 
 const siteOf = ({ agreement }: Context, peer: PeerId): string => agreement.mesh.state.peers[peer]?.site ?? ''
@@ -28,7 +35,7 @@ const siteOf = ({ agreement }: Context, peer: PeerId): string => agreement.mesh.
 const isClosed = ({ config }: Context): boolean =>
   config.guestAccess === 'site' || Boolean(config.signers?.length)
 
-/** Whether a peer may have all that this host has. */
+/** Whether a peer may read all data of this host. */
 export function readsAll(context: Context, peer: PeerId): boolean {
   const [{ state }, { site: here }] = [context.agreement.mesh, context.config.identity]
   const site = siteOf(context, peer)
@@ -36,7 +43,7 @@ export function readsAll(context: Context, peer: PeerId): boolean {
   return !isClosed(context) && (isTrusted(state, peer) || hasRole(state, site, 'operator', here))
 }
 
-/** Lets the site of that peer fetch the images and points that a message names. */
+/** Lets the site of `peer` fetch the images and recovery points that a message names. */
 export function offer(context: Context, peer: PeerId, message: unknown): void {
   if (readsAll(context, peer)) return
   const offers = offersAt(context)
@@ -51,7 +58,7 @@ export function offer(context: Context, peer: PeerId, message: unknown): void {
 export const isOffered = (context: Context, peer: PeerId, id: string): boolean =>
   offersAt(context).has(`${siteOf(context, peer)} ${id}`)
 
-/** Whether the VM is of that peer's site, is moving there, or was given up for it. */
+/** Whether the VM belongs to the site of `peer`, is moving there, or belongs to a site that was given up to that site. */
 export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
   const { mesh, site: own } = context.agreement
   const [site, home, move] = [siteOf(context, peer), homeOf(mesh.state, vm).site, mesh.state.moves[vm]]
@@ -64,7 +71,7 @@ export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
   )
 }
 
-/** Whether the rights or the relation of that peer's site reach the points of a VM. */
+/** Whether the site of `peer` may read a VM's recovery points, through its role or because it is related to the VM. */
 export function mayReadVm(context: Context, peer: PeerId, vm: VmId): boolean {
   const { state } = context.agreement.mesh
   return (
@@ -72,7 +79,10 @@ export function mayReadVm(context: Context, peer: PeerId, vm: VmId): boolean {
   )
 }
 
-/** @param imagesOf By VM, the images of its disks, points and moves on this host. */
+/**
+ * Whether a peer may fetch an image from this host.
+ * @param imagesOf Returns the images that the selected VMs have on this host in disks, recovery points and moves.
+ */
 export function mayFetch(
   context: Context,
   peer: PeerId,
@@ -83,7 +93,7 @@ export function mayFetch(
   return Iterator.from(imagesOf((vm) => isRelated(context, peer, vm))).some((each) => each === image)
 }
 
-/** The images of fleets, and those that a trusted site has named for all projects. */
+/** Whether every site may fetch the image, because a fleet uses it or a trusted site has named it for all projects. */
 function isShared({ agreement: { mesh, site }, config }: Context, image: ImageId): boolean {
   const revisions = fleetsOf(mesh.state).flatMap((fleet) => fleet.revisions)
   if (revisions.some(({ file, images }) => file.image === image || images.includes(image))) return true

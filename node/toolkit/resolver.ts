@@ -30,16 +30,22 @@ export type Resolution =
   | { readonly kind: 'found'; readonly vm: FoundVm }
   | { readonly kind: 'gone' | 'unknown' | 'ambiguous'; readonly failure: Failure }
 
-/** Some round trips over a slow link. A typing error waits this long for a site that is silent. */
+/**
+ * The timeout for asking a site about a name, which allows a few round trips over a slow link. A command with a
+ * mistyped name waits this long for a site that does not answer.
+ */
 export const SEARCH_MS = 2_000
-/** A host of the site has often just died, so there is time to ask a second peer. */
+/**
+ * The timeout for asking a site about a VM's twins. A host of the site has often just died, so this leaves time to ask
+ * a second peer.
+ */
 const MACHINE_MS = 2 * SEARCH_MS
-/** For a read from a group's leader. It leaves the answer time to arrive within SEARCH_MS. */
+/** The timeout for a read from a group's leader. It leaves the answer time to arrive within SEARCH_MS. */
 const READ_MS = 1_500
-/** Sites that one line names. */
+/** The most sites that one message lists as not answering. */
 const SILENT_MAX = 8
 
-/** Fails unless the name means one VM. */
+/** Returns the VM that the name means, and fails unless there is exactly one. */
 export function* requireVm(context: Context, typed: string): Routine<FoundVm> {
   const resolution = yield* resolveVm(context, typed)
   return resolution.kind === 'found' ? resolution.vm : refuse(resolution.failure)
@@ -53,14 +59,15 @@ export function* resolveVm(context: Context, typed: string): Routine<Resolution>
   }
   const vm = known.value
   if (vm.name !== typed || vm.siteId === context.config.identity.site) return { kind: 'found', vm }
-  // This peer's log may lag, for example on a full disk, and a VM of its own site comes first.
+  // This peer's own site is asked too: a VM there takes precedence, and this peer's log may lag, for example on a full
+  // disk.
   const doubtful = sitesWithPeers(context).filter(
     (site) => isOwn(context, site) || (site.id !== vm.siteId && !isReported(context, site)),
   )
   return decide(context, typed, yield* askSites(context, doubtful, typed, SEARCH_MS), [vm])
 }
 
-/** For a name that this peer's copies lack: asks the sites, whatever they have reported. */
+/** Asks the sites for a name that this peer's copies lack, regardless of what the sites have reported. */
 export function* searchVm(context: Context, typed: string): Routine<Resolution> {
   const { site } = splitName(typed)
   const meant = sitesWithPeers(context).filter(({ name }) => name === (site ?? name))
@@ -74,7 +81,7 @@ function decide(
   known: readonly FoundVm[],
 ): Resolution {
   const told = replies.flatMap(({ answer, site }) => (answer?.vm ? [locatedAt(site, answer.vm)] : []))
-  // Both sites of a move may have the VM.
+  // Both sites of a move may report the VM, so duplicates are removed by id.
   const vms = new Map([...known, ...told].map((vm) => [vm.id, vm]))
   const found = find('vm', typed, [...vms.values()], context.config.identity.siteName)
   const silent = replies.filter(isInconclusive).map(({ site }) => site)
@@ -94,7 +101,10 @@ function decide(
   return { kind: 'unknown', failure: { code: 'VM_UNKNOWN', vm: typed, sites: namesOf(rivals), next } }
 }
 
-/** `OLDSITE/name` does not mean a VM that has moved away: another one may get that name at any time. */
+/**
+ * Suggests the new name of a VM that has moved away. `OLDSITE/name` does not resolve to that VM, because another VM may
+ * get the name at any time.
+ */
 function hintAfterMove(context: Context, typed: string): { check: string } | undefined {
   const { state } = context.agreement.mesh
   const move = movesHome(state).findLast(({ from, name }) => `${state.sites[from]?.name}/${name}` === typed)
@@ -102,25 +112,25 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
   return moved?.ok === true ? { check: `godwit vm show ${fullNameOf(moved.value)}` } : undefined
 }
 
-/** `isActive`: it is to run, and its host answers. */
+/** A VM with the identity that was searched for. `isActive` means that the VM should run and its host answers. */
 type Twin = FoundVm & { readonly isActive: boolean }
-/** The machine is gone only if all lists are empty. */
+/** The result of a search for a VM and its twins. The machine is gone only if all lists are empty. */
 export type Machine = {
   readonly vms: readonly Twin[]
-  /** Names of the sites that may have a further one. */
+  /** The names of the sites that gave no conclusive answer and may have another twin. */
   readonly silent: string[]
-  /** Hosts, as `site/name`, that may run it although their site's recovered log does not say so. */
+  /** The hosts, as `site/name`, that may run the machine although their site's recovered log does not say so. */
   readonly unheard: string[]
 }
 
 /**
  * Asks every site for a VM and its twins (node/vm/twins.ts), before a command starts that machine again.
  *
- * @param others Ids that twins of it are known to have had.
+ * @param others The ids that twins of the VM are known to have had.
  */
 export function* resolveMachine(context: Context, vm: VmId, others: readonly VmId[]): Routine<Machine> {
   const replies = yield* askSites(context, sitesWithPeers(context), vm, MACHINE_MS)
-  // Read last, the mesh's log has a VM that has moved between two answers.
+  // The mesh's log is read last, so that it shows a VM that moved between the answers of two sites.
   yield* catchUpBriefly(context, 'mesh')
   const { state } = context.agreement.mesh
   const told = replies.flatMap((reply) => twinsIn(context, reply, vm))
@@ -142,7 +152,10 @@ export function* resolveMachine(context: Context, vm: VmId, others: readonly VmI
   }
 }
 
-/** Fails while another VM runs as this machine. With `epoch` the VM itself counts too, if it has come to another site since then. */
+/**
+ * Fails while a twin of the VM runs. With `epoch` the VM itself counts too, if it has moved to another site since that
+ * epoch.
+ */
 export function* checkNoTwinRuns(
   context: Context,
   vm: { readonly id: VmId; readonly name: string; readonly epoch?: Epoch },
@@ -158,10 +171,16 @@ export function* checkNoTwinRuns(
 
 /** The machines that jobs of this peer are bringing back. */
 const claimedAt = memory(() => new Set<string>())
-/** By then the other job has recorded its VM, and only waits for its start. */
+/**
+ * The longest wait for another job's claim on a machine. By then that job has recorded its VM, and only waits for the
+ * VM to start.
+ */
 const CLAIM_MS = 30_000
 
-/** `checkNoTwinRuns` for a job that brings a machine back. Two such jobs of this peer would both find no twin, so they take turns. */
+/**
+ * Runs `checkNoTwinRuns` for a job that brings a machine back. Two such jobs of this peer would both find no twin, so
+ * they take turns.
+ */
 export function* claimMachine(
   context: Context,
   job: Pick<Job, 'atEnd'>,
@@ -176,7 +195,7 @@ export function* claimMachine(
 function twinsIn(context: Context, { answer, site }: Reply, vm: VmId): Twin[] {
   if (answer === undefined) return []
   if (answer.twins !== undefined) return answer.twins.map((each) => locatedAt(site, each))
-  // An older peer answers only for the id itself, so its site's last report tells the others.
+  // A peer of an older release answers only for the exact id, so the twins come from its site's last report.
   const reported = reportedVms(context).filter(
     ({ id, siteId }) => siteId === site.id && id !== vm && isSameMachine(id, vm),
   )
@@ -199,7 +218,8 @@ function* askForVm(context: Context, site: Site, name: string): Routine<Reply['a
   const outcome = yield* attempt(askSite(context, site, 'vm.find', { name }, { timeoutMs: SEARCH_MS }))
   if (outcome.ok) return outcome.value
   if (outcome.failure.code !== 'UNSUPPORTED') return undefined
-  // The earliest versions lack the question. They are connected, so their reports are recent.
+  // The earliest releases lack `vm.find`. Such a peer is connected, so its site's report is recent enough to use
+  // instead.
   const reported = reportedVms(context).filter(({ siteId }) => siteId === site.id)
   const found = find('vm', name, reported, '')
   return found.ok ? { vm: found.value } : {}
@@ -208,13 +228,16 @@ function* askForVm(context: Context, site: Site, name: string): Routine<Reply['a
 const isInconclusive = ({ answer }: Reply): boolean =>
   answer === undefined || (answer.vm === undefined && answer.isStale === true)
 
-/** By the last that this peer has heard of a silent site. After a restart that is only a copy of its log, if this peer keeps one. */
+/**
+ * Whether a site that does not answer may have a matching VM, judged by what this peer last heard of the site. After a
+ * restart the only source is a copy of the site's log, if this peer keeps one.
+ */
 function mayHave(
   context: Context,
   site: Site,
   isMeant: (vm: { id: VmId; name: string }) => boolean,
 ): boolean {
-  // A leader that this peer cannot follow has gone on without it.
+  // The site has a leader with which this peer cannot catch up, so the site may have VMs that this peer does not know.
   if (isOwn(context, site) && context.agreement.site.leader !== '') return true
   if (isOwn(context, site)) return context.observation.digest(site.id)?.digest.vms.some(isMeant) === true
   if (isReported(context, site))
@@ -235,7 +258,10 @@ const locatedAt = <T>(site: Site, vm: T) => ({ ...vm, site: site.name, siteId: s
 
 const namesOf = (sites: readonly Site[]): string[] => sites.slice(0, SILENT_MAX).map(({ name }) => name)
 
-/** @returns Whether this peer's copy of the log is current. */
+/**
+ * Tries for READ_MS to catch up with a group's log.
+ * @returns Whether this peer's copy of the log is current.
+ */
 export function* catchUpBriefly(context: Context, group: 'mesh' | 'site'): Routine<boolean> {
   const read = yield* within(READ_MS, attempt(catchUp(context, group)))
   return read?.ok === true

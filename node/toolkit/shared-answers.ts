@@ -1,23 +1,26 @@
-/** Answers for which other peers have to be asked: requests that come at the same time, or soon after, share one. */
+/**
+ * Caches answers for which other peers have to be asked. Requests that come at the same time, or soon after, share one
+ * answer.
+ */
 import type { Clock } from '../../protocols/clock.ts'
 import { setNewest } from '../base/collections.ts'
 import { type Branch, type Routine, spawn } from '../base/routine.ts'
 
-/** Different questions of operators and their programs at one peer. */
+/** The most answers in the cache, one for each distinct question that operators and their programs ask at this peer. */
 const KEPT_MAX = 16
 
 type Shared = { readonly atMs: number; readonly work: Pick<Branch<unknown>, 'join' | 'outcome'> }
 
 export class SharedAnswers {
   readonly #clock: Clock
-  /** By question, the oldest first. */
+  /** The cached answers by question, the oldest first. */
   readonly #answers = new Map<string, Shared>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  /** `ask` runs unless an answer is younger than `ageMsMax`, or awaited. */
+  /** Returns the cached answer if it is pending or younger than `ageMsMax`. Otherwise runs `ask`. */
   *answer<T>(question: string, ageMsMax: number, ask: () => Routine<T>): Routine<T> {
     const nowMs = this.#clock.nowMs()
     let known = this.#answers.get(question)

@@ -4,10 +4,13 @@ import { refuse } from '../../protocols/outcome.ts'
 import { poll, type Routine } from '../base/routine.ts'
 import type { Context } from './context.ts'
 
-/** A witness hands the group over as soon as a host has caught up. */
+/** How long to wait for a witness to hand over the leadership, which it does as soon as a host has caught up. */
 const HAND_OVER_MS = 3_000
 
-/** Undefined if this peer leads. A witness of another site may lead the group too, but it would answer for its own site. */
+/**
+ * Returns the site's leader, or undefined if this peer leads. A witness of another site does not count as the leader,
+ * because it would answer for its own site.
+ */
 export function* findSiteLeader({ agreement, config }: Context): Routine<PeerId | undefined> {
   const { mesh, site } = agreement
   const isLedElsewhere = (): boolean =>

@@ -1,24 +1,31 @@
 /**
- * The bits of physical address that a guest's CPU has from machine layout 3 on. Firmware puts devices at the top of what the CPU
- * claims, and a host with fewer bits cannot reach them. So a guest claims the fewest that hold its memory and its devices: 36, which
- * every host has, up to 28 GiB of memory, or 10 GiB and the room to grow.
+ * Computes the number of physical address bits that a guest's CPU has from machine layout 3 on. Firmware puts devices
+ * at the top of what the CPU claims, and a host with fewer bits cannot reach them. So a guest claims the fewest that
+ * hold its memory and its devices: 36, which every host has, up to 28 GiB of memory, or up to 10 GiB with address space
+ * for hot-plugged memory.
  */
 import { memoryMaxMiB } from './growth.ts'
 import type { VmSpec } from './spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
 
-/** The addresses of 32-bit devices, for which as much memory may be moved up. */
+/** The address space of 32-bit devices. Up to this much memory may be moved to higher addresses to leave it free. */
 const LOW_GIB = 4
-/** The window of 64-bit devices follows the memory. UEFI firmware aligns it to its size. */
+/**
+ * The size of the address window for 64-bit devices, which follows the memory. UEFI firmware aligns the window to its
+ * size.
+ */
 const WINDOW_GIB = 32
-/** AMD reserves the addresses from here to 1 TiB, so QEMU puts the memory of a guest that would reach them after that. */
+/**
+ * The address range that AMD reserves below 1 TiB. If a guest's addresses would reach it, QEMU puts the guest's memory
+ * above it.
+ */
 const RESERVED_GIB = { from: 1012, until: 1024 }
 const GIB_BITS = 30
 
-/** QEMU's models without long mode, for which it refuses a number of bits. */
+/** QEMU's CPU models without long mode, for which QEMU refuses a number of address bits. */
 const MODELS_OF_32_BITS = /^(486|pentium\d?|athlon|coreduo|n270|kvm32|qemu32)(-v\d+)?$/
 
-/** Undefined where QEMU chooses. */
+/** Returns the number of physical address bits for a guest, or undefined if QEMU chooses the number. */
 export function addressBitsOf(spec: VmSpec): number | undefined {
   const { arch, cpuModel, machine = 1 } = spec
   if (machine < 3 || arch === 'arm64' || MODELS_OF_32_BITS.test(cpuModel)) return undefined

@@ -1,6 +1,7 @@
 /**
- * Tells what a file has changed from what was changed at the VM. The key `applied` of a spec holds a digest of each value that the file had at
- * the last `apply`, unless that was the default. Where file and VM differ:
+ * Distinguishes changes in a spec file from changes that were made directly to the VM. The key `applied` of a spec
+ * holds a digest of each value that the file had at the last `apply`, unless that was the default. Where file and VM
+ * differ:
  *
  *   the VM has the value of that time      change     the file's value is applied
  *   the file has it                        drift      the VM's value stays
@@ -28,16 +29,19 @@ const KEYS = unplaced
   })
   .keyof().options
 const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
-/** The site chooses them for a file that does not. */
+/** The keys whose values the site chooses if the file leaves them out. */
 const CHOSEN: readonly Key[] = ['arch', 'machine', 'cpuModel']
 
-/** An empty list or map is as good as none. */
+/** Returns a short digest of a value. An empty list or map counts as no value. */
 const short = (value: unknown): string =>
   digestOf([
     typeof value === 'object' && Object.values(value ?? {}).flat().length === 0 ? null : value,
   ]).slice(0, 10)
 
-/** Every peer reads a spec, and a whole digest would confirm a guessed password. The length and eight bits show nearly every change. */
+/**
+ * Returns a weak fingerprint of user data. Every peer can read a spec, and a whole digest would confirm a guessed
+ * password. The length and eight bits show nearly every change.
+ */
 export const markOf = (userData: string): string => `${userData.length}:${short(userData).slice(0, 2)}`
 
 export const appliedOf = (file: NewSpec, site: string | undefined): Applied =>
@@ -50,14 +54,14 @@ export const appliedOf = (file: NewSpec, site: string | undefined): Applied =>
 export const isAppliedFor = ({ applied, name }: VmSpec, site: string): boolean =>
   applied?.['site'] === short([site, name])
 
-/** `applied`: the record after the changes. */
+/** Returns the keys in which a file differs from the VM's spec, and the value that `applied` has after the changes. */
 export function compareSpecs(
   shown: VmSpec,
   file: NewSpec,
   site: string | undefined,
   overwrites: boolean,
 ): { keys: Differing[]; applied: Applied } {
-  // The site takes `system` from the image.
+  // The site takes `system` from the image, so the key is compared only if the file sets it.
   const { system: _system, ...others } = shown.container ?? {}
   const container = shown.container && file.container?.system === undefined ? others : shown.container
   const nics = shown.nics.map((nic, at) => {
@@ -71,7 +75,7 @@ export function compareSpecs(
     const [present, wanted] = [short(live[key]), short(file[key])]
     if (key === 'disks' ? hasDisks(live, keepingKernel(live, file)) : present === wanted) return []
     if (CHOSEN.includes(key) && file[key] === undefined) return []
-    // The bar of a transfer is no drift: to overwrite it would let the VM run twice.
+    // A `barred` that a transfer has set is not drift, because overwriting it would let the VM run twice.
     if (key === 'barred' && file.barred === undefined && live.applied?.[key] === undefined) return []
     const before = live.applied?.[key] ?? (CHOSEN.includes(key) ? present : short(DEFAULTS[key]))
     // Disks only grow and are added, so a change undoes nothing, and there is nothing to overwrite.
@@ -85,7 +89,10 @@ export function compareSpecs(
   return { keys, applied }
 }
 
-/** A restore writes the addresses that came from the old id into the spec. A file that names none keeps them. */
+/**
+ * Returns the MAC address that a NIC keeps if the file names none. A restore writes such addresses, which derive from
+ * the VM's old id, into the spec.
+ */
 function inheritedMac({ applied, nics }: VmSpec, file: NewSpec, at: number): string | undefined {
   const mac = nics[at]?.mac
   const isWritten = file.nics[at]?.mac !== undefined || applied?.['nics'] === short(nics)
@@ -103,7 +110,10 @@ export const keepingMacs = (live: VmSpec, file: NewSpec): NewSpec => ({
 const nameOf = ({ sidecar, volume }: SpecDisk): string | undefined =>
   volume ?? (sidecar && `sidecar ${sidecar}`)
 
-/** What a file has for each disk of the VM: for a volume or a sidecar by its name, for others by their order. */
+/**
+ * Pairs each disk of the VM with its entry in the file. Volumes and sidecars match by name, and other disks by their
+ * order.
+ */
 function paired(live: VmSpec, { disks }: NewSpec): (readonly [SlottedDisk, SpecDisk | undefined])[] {
   const plain = disks.filter((disk) => nameOf(disk) === undefined)
   return slotted(live).map((own) => [
@@ -112,7 +122,10 @@ function paired(live: VmSpec, { disks }: NewSpec): (readonly [SlottedDisk, SpecD
   ])
 }
 
-/** A disk may have the size of its image written out, and an image of another site has lost the site in its name. */
+/**
+ * Whether the VM has the disks that the file describes. The VM's spec may add the size of a disk's image, and names an
+ * image of another site without that site.
+ */
 const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
   file.disks.length === live.disks.length &&
   paired(live, file).every(([own, written]) => {
@@ -120,7 +133,7 @@ const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
     const disk = { bus, sizeMiB, slot, media: 'disk', readOnly: false, ...written }
     if (!written || disk.bus !== bus || disk.mount !== mount || disk.readOnly !== readOnly) return false
     if (short([written.shares, written.seed]) !== short([own.shares, own.seed])) return false
-    // It may have existed, with other content and a larger size.
+    // The volume may have existed before, with other content and a larger size.
     if (volume !== undefined) return (disk.sizeMiB ?? 0) <= sizeMiB
     return (
       disk.sizeMiB === sizeMiB &&
@@ -130,7 +143,7 @@ const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
     )
   })
 
-/** Whether `vm set` would remove a disk (changed-disks.ts). */
+/** Whether the file leaves out a disk, which `vm set` would then remove (changed-disks.ts). */
 export const leavesOutDisk = (live: VmSpec, file: NewSpec): boolean =>
   paired(live, file).some(([own, written]) =>
     nameOf(own) !== undefined || file.disks.every(({ slot }) => slot === undefined)

@@ -1,6 +1,7 @@
 /**
- * A VM that is barred stays off until an operator lifts the bar. No grant spans meshes, so this is what keeps a transferred VM from
- * running twice. The key is in the grant on the host's disk, so it holds without a leader and after a power cut.
+ * A VM that is barred stays off until an operator lifts the bar. No grant spans meshes, so this is what keeps a
+ * transferred VM from running twice. The key `barred` is in the grant on the host's disk, so it holds without a leader
+ * and after a power cut.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { NewSpec } from './spec.ts'
@@ -10,6 +11,9 @@ export const BARRED = 'it is barred from starting'
 export const whyBarred = ({ barred }: Pick<NewSpec, 'barred'>): string | undefined =>
   barred === undefined ? undefined : `${BARRED}: ${barred}`
 
-/** @param vm As a command names it. */
+/**
+ * Returns the failure with which a barred VM refuses to start.
+ * @param vm The VM's name as it is typed in a command.
+ */
 export const refusalToStart = (vm: string, { barred }: Pick<NewSpec, 'barred'>): Failure | undefined =>
   barred === undefined ? undefined : { code: 'VM_BARRED', vm, why: barred }

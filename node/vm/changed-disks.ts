@@ -1,8 +1,10 @@
 /**
- * Turns the list of disks that an operator has written for an existing VM into that of its next spec (disk-slots.ts). Pure.
+ * Turns the list of disks that an operator has written for an existing VM into the disks of the VM's next spec
+ * (disk-slots.ts). Pure.
  *
- * A disk with a slot is the VM's disk in that slot, and one without is new. A list that names no slot goes by position, and may not be
- * shorter than the VM's: it would not tell which disk is to go. A volume, and the image of a sidecar, go by their names wherever they stand.
+ * An entry with a slot is the VM's disk in that slot, and an entry without a slot is a new disk. A list that names no
+ * slot is matched by position. Such a list may not be shorter than the VM's, because it would not tell which disk to
+ * remove. Volumes and the images of sidecars are matched by name, wherever they stand.
  */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -24,18 +26,22 @@ import { attached, type VolumeFacts } from './volume-disks.ts'
 export type DiskFacts = VolumeFacts & {
   /** The spec as `vm show` has it, in which renamed images have their new names. */
   readonly shown: VmSpec
-  /** The state in the VM's record. */
+  /** The disk state in the VM's record. */
   readonly recorded: DiskState
-  /** The disks on its host, if that has answered. */
+  /** The disks on the VM's host, or undefined if the host has not answered. */
   readonly present: DiskState | undefined
-  /** Without it a container that keeps the name of its image keeps its version. */
+  /** Whether a container gets the newest version of its image. Otherwise an unchanged image name keeps its version. */
   readonly newestImage?: boolean | undefined
-  /** The one that `newestImage` means. */
+  /** The sidecar to which `newestImage` applies, or undefined for the main container. */
   readonly sidecar?: string | undefined
   readonly newestKernel?: boolean | undefined
 }
 
-/** @param after With the disks as they were written. @throws GodwitError USAGE; NOT_FOUND for an image */
+/**
+ * Returns the VM's next spec with its disks completed.
+ * @param after The next spec with the disks as the operator wrote them.
+ * @throws GodwitError USAGE; NOT_FOUND for an image
+ */
 export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): VmSpec {
   const own = slotted(before)
   const former = slotted({ disks: before.removedDisks ?? [] })
@@ -56,21 +62,29 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
   const removedDisks = [...former, ...own].filter(isGone)
   const { removedDisks: _, ...rest } = after
   if (removedDisks.length > 0) return { ...rest, disks, removedDisks }
-  // A host of an older version knows no slots, and so refuses a VM whose new disk it would not make.
+  // A spec with a new disk names its slots. A host of an older version, which would not create that disk, knows no
+  // slots and so refuses the VM.
   const hasSlots = disks.length > own.length || before.disks.some(({ slot }) => slot !== undefined)
   return { ...rest, disks: hasSlots ? disks : plainly(disks) }
 }
 
 const isPlain = ({ sidecar, volume }: SpecDisk): boolean => (volume ?? sidecar) === undefined
 
-/** In the slot of an ordinary disk it makes a volume of that. In the slot of another volume it is new, and that one leaves. */
+/**
+ * Returns the existing slot of a volume or a sidecar's image. A volume that names the slot of an ordinary disk turns
+ * that disk into the volume. A volume that names the slot of another volume counts as new, and the other volume is
+ * detached.
+ */
 const slotOfVolume = (own: readonly SlottedDisk[], { sidecar, slot, volume }: SpecDisk): number | undefined =>
   (
     own.find((old) => old.volume === volume && old.sidecar === sidecar) ??
     own.find((old) => isPlain(old) && old.slot === slot)
   )?.slot
 
-/** The lowest first. One that a removed disk had is free once the host has let that disk go. */
+/**
+ * Returns the slots that new disks can get, the lowest first. The slot of a removed disk is free once the host has
+ * released that disk.
+ */
 function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorded }: DiskFacts): number[] {
   const used = Math.max(slotCount([...own, ...former]), recorded.length)
   return Array.from({ length: DISKS_MAX }, (_, slot) => slot).filter(
@@ -94,13 +108,13 @@ function added(
   if (disk.image === undefined) return { ...disk, slot }
   const source = facts.image(disk.image)
   if (disk.media === 'cdrom' || disk.sidecar !== undefined) return { ...disk, slot, source }
-  // Placement counts the size in the spec.
+  // The size is written into the spec, because placement reads it there.
   const { sizeMiB = Math.ceil(source.bytes / MIB) } = disk
   if (sizeMiB * MIB < source.bytes) refuse(`${sizeMiB} MiB is less than image ${disk.image} holds`)
   return { ...disk, sizeMiB, slot, source }
 }
 
-/** Of a container or a sidecar. */
+/** Returns the image disk of a container or a sidecar, updated to the image that the operator asks for. */
 function withImage(old: SlottedDisk, { image = '' }: SpecDisk, facts: DiskFacts): SlottedDisk {
   const isSameName = image === old.image || image === diskIn(facts.shown, old.slot)?.image
   if (isSameName && (facts.newestImage !== true || facts.sidecar !== old.sidecar)) return old
@@ -132,7 +146,7 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
   return { ...old, sizeMiB }
 }
 
-/** Its mount as it is written now, and the name that makes it a volume. */
+/** Returns the disk with the mount options that the operator has written, and with the name that makes it a volume. */
 function withUse(
   old: SlottedDisk,
   { mount, readOnly, seed, shares, volume }: SpecDisk,
@@ -149,12 +163,16 @@ function withUse(
   if (volume === old.volume) return disk
   if (volume === undefined) return refuse(`disk ${old.slot} stays volume ${old.volume}`)
   if (facts.volume(volume)) refuse(`disk ${old.slot} cannot become volume ${volume}, which exists`)
-  // It was a volume before, and is made: its source would pass for that of a free one.
+  // A disk with a `source` but no `image` is a former volume that already exists on the host. Its `source` would be
+  // mistaken for the source of an unattached volume.
   if (disk.image === undefined) delete disk.source
   return { ...disk, volume, sizeMiB: disk.sizeMiB ?? Math.ceil(sizeOf(old, facts) / MIB) }
 }
 
-/** A size that only waits for the next start can be taken back, if the host tells what the disk has. */
+/**
+ * Returns the size in bytes below which a disk cannot shrink. If the host has reported the actual size, a growth that
+ * still waits for the next start can be taken back.
+ */
 function sizeOf({ sizeMiB = 0, slot, source }: SlottedDisk, { present, recorded }: DiskFacts): number {
   if (present !== undefined) return Math.max(present[slot]?.bytes ?? 0, source?.bytes ?? 0)
   return Math.max(sizeMiB * MIB, (source ?? recorded[slot])?.bytes ?? 0)

@@ -15,16 +15,25 @@ import { whyNotChanged } from './hardware.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
-/** cloud-init reads its user data at the first boot alone. */
+/**
+ * The keys that a patch must not contain. `cloudInit` is among them because cloud-init reads its user data only at the
+ * first boot.
+ */
 const KEPT = ['version', 'cloudInit']
 
-/** Its disks are made for these. Other settings might name another workload, which `vm delete` would then remove. */
+/**
+ * The keys whose values cannot change, because the VM's disks are made for them. Other `settings` might name another
+ * workload, which `vm delete` would then remove.
+ */
 const FIXED = ['runtime', 'arch', 'settings'] as const
 
 const unchangeable = (key: string): Outcome<never> =>
   failed({ code: 'USAGE', why: `${key} of an existing VM cannot be changed: create another VM` })
 
-/** Keys that only Godwit reads: their new values count at once. The others describe the guest's machine, which is made at each start. */
+/**
+ * The keys that only Godwit reads, whose new values apply at once. All other keys describe the guest's machine, which
+ * is created at each start.
+ */
 const AT_ONCE: ReadonlySet<string> = new Set([
   'name',
   'project',
@@ -43,7 +52,10 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'services',
 ])
 
-/** Fails with USAGE, which names the key. Changed disks are as they were written: changed-disks.ts completes them. */
+/**
+ * Applies a merge patch to a spec, or fails with USAGE and names the wrong key. Changed disks stay as they were
+ * written, and changed-disks.ts completes them.
+ */
 export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   const kept = KEPT.find((key) => Object.hasOwn(changes, key))
   if (kept !== undefined) return unchangeable(kept)
@@ -51,12 +63,12 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
     return failed({ code: 'USAGE', why: 'removedDisks follows from disks, and cannot be set' })
   const before = { ...spec } as Record<string, unknown>
   const layout = changes['machine'] === null ? 1 : Number(changes['machine'])
-  // The level came with the layout, and goes with it.
+  // The default CPU level needs a newer machine layout, so a return to an older layout also resets the CPU model.
   if (layout < LEVELS_SINCE_LAYOUT && spec.cpuModel === DEFAULT_LEVEL) before['cpuModel'] = BASE_MODEL
   if (['machine', 'memory', 'memoryMiB'].some((key) => Object.hasOwn(changes, key)))
     delete before['pluggedMiB']
   if (['machine', 'cpus'].some((key) => Object.hasOwn(changes, key))) delete before['pluggedCpus']
-  // Both names of a size in one spec would be refused.
+  // A size that is patched under its alias loses its stored key, because a spec with both names would be refused.
   for (const [alias, key] of Object.entries(SPEC_ALIASES))
     if (Object.hasOwn(changes, alias)) delete before[key]
   const parsed = parseYaml({
@@ -71,16 +83,17 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
     const { machine, ...rest } = parsed.value
     const fixed = FIXED.find((key) => !isDeepStrictEqual(rest[key], spec[key]))
     if (fixed !== undefined) return unchangeable(fixed)
-    // It came from the image, so a list of the other keys does not take it away.
+    // `system` came from the image, so a patch that replaces the container's other keys does not remove it.
     if (spec.container?.system) rest.container = { ...rest.container, system: rest.container?.system ?? true }
-    // Without the key the VM can move to a site of an older version again.
+    // An empty `placement` is dropped, so that the VM can move to a site of an older version again.
     if (isEmpty(rest.placement)) delete rest.placement
-    // A spec of a new VM may name a level without a layout; here that is layout 1.
+    // The spec of a new VM may name a CPU level without a machine layout. For an existing VM no layout means layout 1,
+    // which has no levels.
     if (machine === undefined && CPU_LEVELS.has(rest.cpuModel))
       return failed({ code: 'USAGE', why: `cpuModel: ${needsLayout(rest.cpuModel)}` })
     const why = whyNotChanged(spec, parsed.value)
     if (why !== undefined) return failed({ code: 'USAGE', why })
-    // Layout 1 is stored as no key.
+    // Layout 1 is stored by leaving out the key `machine`.
     return ok(machine === undefined || machine === 1 ? rest : { ...rest, machine })
   }
   const { failure } = parsed
@@ -89,7 +102,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   )
 }
 
-/** Keys that differ, by when the change reaches the guest. */
+/** Returns the keys that differ, grouped by when the change reaches the guest. */
 export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; atNextStart: string[] } {
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
   keys.delete('removedDisks')
@@ -101,22 +114,28 @@ export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; 
   return { atOnce: changed.filter(isAtOnce), atNextStart: changed.filter((key) => !isAtOnce(key)) }
 }
 
-/** The rate of a card is its router's, and no part of the machine. */
+/** Whether two lists of NICs are the same hardware. The rate limit is ignored, because the router enforces it. */
 export function areSameCards(one: VmSpec['nics'], other: VmSpec['nics']): boolean {
   const bare = (nics: VmSpec['nics']): unknown => nics.map((card) => ({ ...card, rateMbit: 0 }))
   return isDeepStrictEqual(bare(one), bare(other))
 }
 
-/** The spec of the machine that runs: the hardware with which it was started, and the present values of all other keys. */
+/**
+ * Returns the spec of the machine that runs: the hardware with which it was started, and the present values of all
+ * other keys.
+ */
 export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
   const isHardware = ([key]: [string, unknown]): boolean => !AT_ONCE.has(key) && !KEPT.includes(key)
   const others = Object.entries(present).filter((entry) => !isHardware(entry))
   return Object.fromEntries([...others, ...Object.entries(started).filter(isHardware)]) as VmSpec
 }
 
-/** The spec of a VM that goes back to an earlier one: the disks and hardware of that time, and the present values of all other keys. */
+/**
+ * Returns the spec of a VM that is restored to an earlier state: the disks and hardware of that time, and the present
+ * values of all other keys.
+ */
 export function restoredSpec(present: VmSpec, earlier: VmSpec): VmSpec {
-  // The devices of that time may be another VM's, or on another host.
+  // The present `devices` stay, because the earlier devices may belong to another VM or be on another host.
   const stays = (key: string): boolean => AT_ONCE.has(key) || key === 'devices'
   const kept = Object.entries(present).filter(([key]) => stays(key))
   return Object.fromEntries([...Object.entries(earlier).filter(([key]) => !stays(key)), ...kept]) as VmSpec

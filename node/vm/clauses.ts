@@ -6,7 +6,7 @@ import { durationMs } from '../base/duration.ts'
 
 export type Subject = {
   readonly kind: 'label' | 'site' | 'host' | 'arch' | 'kvm' | 'device' | 'rtt'
-  /** The label, the device, or the site of a round trip; else empty. */
+  /** The name of the label, of the device, or of the site in `rtt()`. It is empty for the other kinds. */
   readonly name: string
 }
 
@@ -20,7 +20,7 @@ const ORDERS = {
 export type Clause = Subject & {
   readonly text: string
   readonly test: 'has' | 'lacks' | 'in' | 'not in' | keyof typeof ORDERS
-  /** Of a round trip: in ms. */
+  /** The values to compare with. A round-trip time is in milliseconds. */
   readonly values: readonly string[]
 }
 
@@ -34,7 +34,7 @@ const ARCHS = new Map([
   ...['aarch64', 'arm64'].map((name) => [name, 'aarch64'] as const),
 ])
 
-/** As `uname -m` prints it. */
+/** Returns the name of an architecture as `uname -m` prints it. */
 export const archNamed = (name: string): string => ARCHS.get(name) ?? name
 
 /** @returns The clause, or what is wrong with the text. */
@@ -69,7 +69,7 @@ function testOf(sign: string): Clause['test'] {
   return sign === '!=' || sign.startsWith('not') ? 'not in' : (sign as Clause['test'])
 }
 
-/** What each subject can be compared with. */
+/** Checks that the comparison suits the clause's subject. Returns the normalized clause, or an error message. */
 function checked(clause: Clause): Clause | string {
   const { kind, test, values } = clause
   const [value = ''] = values
@@ -78,7 +78,7 @@ function checked(clause: Clause): Clause | string {
     case 'label':
       return isOrder && !NUMBER.test(value) ? `${test} compares numbers, and ${value} is none` : clause
     case 'rtt': {
-      // Clauses are stored as text, and released peers read only this form.
+      // Clauses are stored as text, and released peers read only this form of a duration.
       if (!isOrder || !/^\d+(\.\d+)?m?s$/.test(value))
         return 'a round trip takes < or >, and a unit: rtt(hq) < 30ms'
       return { ...clause, values: [`${durationMs(value)}`] }
@@ -99,7 +99,10 @@ function checked(clause: Clause): Clause | string {
   }
 }
 
-/** @param value What the host has for the clause's subject. */
+/**
+ * Whether a host meets the clause.
+ * @param value The host's value for the clause's subject.
+ */
 export function isMet({ test, values }: Clause, value: string | undefined): boolean {
   if (value === undefined) return test === 'lacks' || test === 'not in'
   if (test === 'has' || test === 'lacks') return test === 'has'
@@ -107,11 +110,14 @@ export function isMet({ test, values }: Clause, value: string | undefined): bool
   return NUMBER.test(value) && ORDERS[test](Number(value), Number(values[0]))
 }
 
-/** Leaves out what only a newer version can read. */
+/** Parses clauses, and skips those that only a newer version can read. */
 export const clausesIn = (texts: readonly string[] = []): Clause[] =>
   texts.map(parseClause).filter((each) => typeof each !== 'string')
 
-/** Clauses that no host can meet at once: two, unless it takes more. Empty if there are none. */
+/**
+ * Returns clauses that no host can meet at once: a pair, unless the contradiction needs more. Returns an empty list if
+ * there is no contradiction.
+ */
 export function exclusive<C extends Clause>(clauses: readonly C[]): C[] {
   const distinct = new Map(clauses.toReversed().map((each) => [each.text, each]))
   const bySubject = Map.groupBy([...distinct.values()].toReversed(), ({ kind, name }) => `${kind} ${name}`)
@@ -120,7 +126,10 @@ export function exclusive<C extends Clause>(clauses: readonly C[]): C[] {
   return pairs.find((pair) => !canMeet(pair)) ?? found
 }
 
-/** If any value meets them, then one that they name does, or a number next to one, or one that they do not name, or none at all. */
+/**
+ * Whether any value meets all the clauses. It is enough to try the values that they name, the numbers next to those,
+ * one unnamed value, and no value.
+ */
 function canMeet(clauses: readonly Clause[]): boolean {
   const named = clauses.flatMap(({ values }) => values)
   const near = named.flatMap((value) => [-1e-6, 1e-6].map((step) => (Number(value) + step).toFixed(6)))

@@ -1,13 +1,19 @@
-/** Finds cloud-config that cloud-init cannot read: it goes on without it, and the guest starts with no user to log in as. */
+/**
+ * Detects cloud-config that cloud-init cannot read. cloud-init would skip it, and the guest would start with no user to
+ * log in as.
+ */
 import { isMap, LineCounter, parseDocument } from 'yaml'
 
-/** Other types of user data begin with another line. */
+/** Matches the first line of cloud-config. Other types of user data begin with another line. */
 export const CLOUD_CONFIG = /^\s*#cloud-config[ \t]*(\r|\n|$)/i
 
-/** Lines in brackets must be indented for this parser, and need not be for cloud-init's. */
+/**
+ * Matches parser errors inside YAML brackets, which are ignored. This parser needs such lines indented, but
+ * cloud-init's parser does not.
+ */
 const IN_BRACKETS = /^Flow /
 
-/** Undefined for what cloud-init can read. */
+/** Returns why cloud-init cannot read the user data, or undefined if it can. */
 export function cloudConfigFault(text: string): string | undefined {
   if (!CLOUD_CONFIG.test(text)) return undefined
   const lineCounter = new LineCounter()

@@ -1,4 +1,4 @@
-/** What a container mounts besides disks. Every command loads this, so it imports nothing. */
+/** Lists what a container mounts besides disks. Every command loads this file, so it imports nothing. */
 import type { VmSpec } from './spec.ts'
 
 type Spec = Partial<Pick<VmSpec, 'container' | 'sidecars'>>
@@ -6,7 +6,7 @@ type Spec = Partial<Pick<VmSpec, 'container' | 'sidecars'>>
 export const ownMounts = ({ container, sidecars = {} }: Spec): { readonly folder?: string | undefined }[] =>
   [container, ...Object.values(sidecars)].flatMap((keys) => keys?.mounts ?? [])
 
-/** The names of the host's folders. */
+/** Returns the names of the host's folders that the spec's containers mount. */
 export const foldersOf = (spec: Spec): string[] => [
   ...new Set(ownMounts(spec).flatMap(({ folder }) => folder ?? [])),
 ]

@@ -1,28 +1,34 @@
-/** The first process of a container, from its image's settings and its spec, by Docker's rules. Both isolations use it. Pure. */
+/**
+ * Computes the first process of a container from its image's settings and its spec, by Docker's rules. Both kinds of
+ * isolation use this file. Pure.
+ */
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { type ContainerSettings, idOf } from '../../storage/images/container-settings.ts'
 import { variablesIn } from './env-file.ts'
 import type { VmSpec } from './spec.ts'
 
 export type ContainerProcess = {
-  /** Secret with `container.expand`. */
+  /** The command line. With `container.expand` it may contain secrets. */
   readonly argv: readonly string[]
-  /** `NAME=value`, each name once. It has the user data, so it is secret. */
+  /** The environment as `NAME=value`, with each name once. It includes the user data, so it is secret. */
   readonly env: readonly string[]
-  /** `groups`: the supplementary ones, with `gid`. */
+  /** The account of the process. `groups` lists the supplementary groups, including `gid`. */
   readonly user: { readonly uid: number; readonly gid: number; readonly groups: readonly number[] }
-  /** The image may lack it. */
+  /** The working directory, which may not exist in the image. */
   readonly workdir: string
   readonly system: boolean
-  /** Its number, which is the same on both architectures. */
+  /** The number of the stop signal, which is the same on both architectures. */
   readonly stopSignal: number
-  /** Folders whose files stay when it gets another image. */
+  /** The folders whose files are kept when the container gets another image. */
   readonly volumes: readonly string[]
 }
 
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
-/** Variables of the user data replace those of the spec, and these the image's. Fails with USAGE. */
+/**
+ * Returns the first process of a container, or fails with USAGE. Variables of the user data override those of the spec,
+ * which override those of the image.
+ */
 export function processOf(
   settings: ContainerSettings,
   { container = {}, name, sidecars }: Pick<VmSpec, 'container' | 'name' | 'sidecars'>,
@@ -30,7 +36,7 @@ export function processOf(
   sidecar?: string,
 ): Outcome<ContainerProcess> {
   const system = sidecar === undefined && (container.system ?? settings.system)
-  // The command of an application's image is not an init.
+  // The command of an application's image is not an init, so a system container runs /sbin/init instead.
   const own = system && !settings.system ? { ...settings, ...AS_SYSTEM } : settings
   const command = container.command ?? (container.entrypoint === undefined ? own.command : [])
   const entrypoint = container.entrypoint ?? own.entrypoint
@@ -42,7 +48,7 @@ export function processOf(
   const env = new Map([
     ['PATH', PATH],
     ['HOME', home],
-    // By this an init knows that the hardware is not its own.
+    // The variable `container` tells an init that it does not own the hardware.
     system ? ['container', 'godwit'] : ['HOSTNAME', name],
     ...settings.env.filter((line) => line.indexOf('=') > 0).map(variableOf),
     ...Object.entries(container.env ?? {}),
@@ -62,7 +68,7 @@ export function processOf(
   })
 }
 
-/** `web/NAME=value` is for the sidecar `web` alone. */
+/** Returns the variables of the user data for one container. `web/NAME=value` is only for the sidecar `web`. */
 const variablesOf = (sidecar: string | undefined, userData: string): [string, string][] =>
   variablesIn(userData).flatMap(([key, value]): [string, string][] => {
     const [, of, name = key] = /^([a-z0-9-]+)\/(.+)$/.exec(key) ?? []
@@ -82,7 +88,10 @@ function variableOf(line: string): [string, string] {
   return [line.slice(0, at), line.slice(at + 1)]
 }
 
-/** A number needs no entry in the image. A group that is named replaces all of the user's. */
+/**
+ * Resolves `USER[:GROUP]` in the image. A numeric id needs no entry in the image. An explicit group replaces all of the
+ * user's groups.
+ */
 function accountOf(
   { groups, users }: ContainerSettings,
   typed: string,
@@ -105,7 +114,7 @@ function accountOf(
   })
 }
 
-/** From 1 on. */
+/** The names of the signals in the order of their numbers, starting at 1. */
 const SIGNALS =
   'HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS'
 const [SIGTERM, SIGRTMIN, SIGRTMAX] = [15, 34, 64]

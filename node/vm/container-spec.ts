@@ -9,19 +9,25 @@ import { isStack, membersOf, mountsOf } from './container-members.ts'
 
 type Refuse = (path: (string | number)[], message: string) => void
 
-/** Room for logs, caches and a few packages. It takes only what is written, but placement counts all of it. */
+/**
+ * The default size of the disk for a container's changes, enough for logs, caches and a few packages. Only written data
+ * takes space, but placement counts the whole size.
+ */
 const CHANGES_MIB = 2_048
 
-/** Holds the kernel, and the initrd twice while it is unpacked. */
+/**
+ * The least memory of a container with `isolation: vm`. It holds the kernel, and the initrd twice while that is
+ * unpacked.
+ */
 const SMALL_VM_MIB_MIN = 192
 
-/** Keys for a guest with firmware and a system of its own. */
+/** The keys that apply only to a guest with its own firmware and operating system. */
 const OF_VMS = ['boot', 'watchdog'] as const
 
-/** No disk can go to /, /proc, /sys or /dev: the runtime has its own mounts there. */
+/** No disk can be mounted at /, /proc, /sys or /dev, because the runtime has its own mounts there. */
 const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 
-/** For `mounts` and `shares`, which may replace the shared memory. */
+/** Whether a path is forbidden in `mounts` and `shares`. Unlike a disk's `mount`, these may replace /dev/shm. */
 export const takesNoMount = (path: string): boolean => RESERVED.test(path) && path !== '/dev/shm'
 
 export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>
@@ -29,7 +35,7 @@ export const lacksChangesDisk = ([, second]: NewSpec['disks']): boolean =>
   (second.mount ?? second.volume ?? second.shares ?? second.sidecar) !== undefined ||
   second.media === 'cdrom'
 
-/** Adds the disk for its changes, which an operator writes only to give it a size. */
+/** Adds the disk for a container's changes, which an operator lists only to give it a size. */
 export function withChangesDisk(spec: NewSpec): NewSpec {
   return isContainer(spec) &&
     lacksChangesDisk(spec.disks) &&

@@ -1,13 +1,15 @@
-/** The spec of a VM that is made from a point of another one, and may run beside it. */
+/** Builds the spec of a clone, which is made from a recovery point of another VM and may run beside that VM. */
 import type { VmSpec } from './spec.ts'
 import { whyUnreachable } from './health.ts'
 import { isolatedSpec } from './isolated-spec.ts'
 import { withOwnVolumes } from './volume-disks.ts'
 
 /**
- * A copy loses what only one VM can have: its devices, UUID, MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
- * it up as a new machine. It carries no service, whose clients would get its old data.
- * The volumes of a copy have its name appended. An isolated one gets much less (isolated-spec.ts).
+ * Returns the spec of a clone. A clone loses what only one VM can have: the devices, UUID, MAC and IP addresses,
+ * forwarded ports, and the meta data with the instance id. So cloud-init sets it up as a new machine. A clone provides
+ * no service, because clients would get its old data.
+ *
+ * The clone's name is appended to the names of its volumes. An isolated clone keeps much less (isolated-spec.ts).
  */
 export function copiedSpec(original: VmSpec, name: string, isIsolated: boolean): VmSpec {
   if (isIsolated) return isolatedSpec(original, name)
@@ -21,7 +23,7 @@ export function copiedSpec(original: VmSpec, name: string, isIsolated: boolean):
   const nics = spec.nics.map((nic) =>
     Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
   ) as VmSpec['nics']
-  // Nothing leads to a port whose forward is gone.
+  // Drops the health checks whose port cannot be reached without the removed port forwards.
   const checks = health?.checks.filter((check) => whyUnreachable(check, nics) === undefined) ?? []
   return {
     ...spec,

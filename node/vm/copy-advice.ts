@@ -1,12 +1,12 @@
 /** Describes the state of a VM's synchronous copy, for the CLI, the status page and the list of problems. */
 import type { CopyMark } from './vm-marks.ts'
 
-/** `armed on b`, `not armed: its site has no witness`. */
+/** Describes a synchronous copy in a few words, such as `armed, copy on b`. */
 export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): string {
   const on = at === '' ? '' : ` on ${at}`
   if (state === 'armed') return why === '' ? `armed, copy${on}` : `armed: ${why}`
   if (state === 'in-sync') return `not armed, in sync${on}: ${why}`
-  // Each planned end of a copy passes through this state, while the guest runs.
+  // `disarming` is normal at first: each planned end of a copy passes through this state while the guest runs.
   if (state === 'disarming') return `${since === undefined ? 'being disarmed' : 'waits'}: ${why}`
   const behind = {
     off: 'no copy in sync',
@@ -19,7 +19,7 @@ export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): 
 export const isInSync = (copy: CopyMark | undefined): boolean =>
   copy?.state === 'in-sync' || copy?.state === 'armed'
 
-/** The state of the copy, if it has been a problem for more than a few seconds and the VM should run. */
+/** Returns the state of the copy, if it has been a problem for more than a few seconds and the VM should run. */
 export const copyFaultOf = (vm: {
   readonly copy?: CopyMark | undefined
   readonly wanted: string
@@ -31,11 +31,17 @@ export const ADD_WITNESS =
 
 const CANNOT_START = 'cannot start it: '
 
-/** Follows the name of a standby. Some reasons are sentences, and others lack the host as their subject. */
+/**
+ * Returns the text that follows the name of a standby that cannot start the VM. Some reasons are whole sentences, and
+ * the others get "it" as their subject.
+ */
 export const cannotStart = (why: string): string =>
   `${CANNOT_START}${/^(has|is|lacks|cannot|runs|does) /.test(why) ? 'it ' : ''}${why}`
 
-/** Advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's host reports. */
+/**
+ * Returns advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's
+ * host reports.
+ */
 export function adviceFor({ at, why }: CopyMark): string {
   if (why.includes(CANNOT_START))
     return `It is armed once ${at} has what it needs, or once its rule names a standby that has.`

@@ -1,11 +1,12 @@
 /**
- * CPU models that name a level of the x86-64 psABI instead of one vendor's processor, so that hosts of both vendors can give
- * them. They exist from machine layout 3 on. Never change the features of a level: its guests would find another CPU.
+ * CPU models that name a level of the x86-64 psABI instead of one vendor's processor, so that hosts of both vendors can
+ * provide them. They exist from machine layout 3 on. Never change the features of a level: its guests would find
+ * another CPU.
  */
 
-/** What a stored spec without the key has. From layout 2 on it stands for x86-64-v2. */
+/** The CPU model of a stored spec without `cpuModel`. From machine layout 2 on it stands for x86-64-v2. */
 export const BASE_MODEL = 'qemu64'
-/** What new VMs get: nearly all hosts since 2011 have it. */
+/** The CPU level of new VMs. Nearly all hosts since 2011 support it. */
 export const DEFAULT_LEVEL = 'x86-64-v2-aes'
 export const LEVELS_SINCE_LAYOUT = 3
 
@@ -26,11 +27,14 @@ export const CPU_LEVELS: ReadonlyMap<string, readonly string[]> = new Map([
   ['x86-64-v4', V4],
 ])
 
-/** @param has Whether a host has a feature. */
+/**
+ * Returns the CPU levels that a host supports.
+ * @param has Whether the host has a feature.
+ */
 export const levelsWith = (has: (feature: string) => boolean): string[] =>
   [...CPU_LEVELS].flatMap(([level, features]) => (features.every(has) ? [level] : []))
 
-/** Features in one message. Two generations of CPUs differ in dozens. */
+/** The most CPU features that one message lists. Two generations of CPUs differ in dozens. */
 const LISTED_MAX = 8
 
 export const listFeatures = (features: readonly string[]): string =>

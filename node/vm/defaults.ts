@@ -5,7 +5,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { z } from 'zod'
 
-/** @param keep Keys that stay even at their default, wherever in the value they are. */
+/**
+ * Returns a copy of the value without the keys that are at their defaults.
+ * @param keep The keys that stay even at their default, wherever in the value they are.
+ */
 export function omitDefaults(
   schema: z.ZodType,
   value: unknown,

@@ -1,9 +1,11 @@
 /**
- * How the disks of a spec relate to a disk state (protocols/disk-state.ts) once disks have been added and removed. Pure.
+ * How the disks of a spec relate to a disk state (protocols/disk-state.ts) once disks have been added and removed.
+ * Pure.
  *
- * A disk keeps its *slot* for life: its place in every state, its file, its node in QEMU, its PCI address and its serial number. Where
- * a disk has gone the state has a *gap*, one blank sector that no guest sees. So a state tells by itself which changes of the spec it
- * still lacks, on whichever host and in whichever point it is found, and `vm set` changes nothing but the spec:
+ * A disk keeps its *slot* for life: its index in every state, its file, its node in QEMU, its PCI address and its
+ * serial number. Where a disk has gone the state has a *gap*, one blank sector that no guest sees. So a state tells by
+ * itself which changes of the spec it still lacks, on whichever host and in whichever point it is found, and `vm set`
+ * changes nothing but the spec:
  *
  *   the spec has      the state has         before the guest starts
  *   a disk            a gap, or nothing     the disk is made, blank or from its `source`
@@ -26,7 +28,7 @@ export type SpecDisk = VmSpec['disks'][number]
 export type SlottedDisk = SpecDisk & { readonly slot: number }
 type WithDisks = Pick<VmSpec, 'disks' | 'removedDisks'>
 
-/** With `image` the slot gets a new disk. Without it its disk grows. */
+/** A change to one disk slot. With `image` the slot gets a new disk, and without `image` its disk grows. */
 export type DiskChange = { readonly slot: number; readonly bytes: number; readonly image?: ImageId }
 
 export const GAP: DiskImage = { image: BLANK.image, bytes: BLANK.bytes }
@@ -34,7 +36,7 @@ export const GAP: DiskImage = { image: BLANK.image, bytes: BLANK.bytes }
 export const isGap = (disk: DiskImage | undefined): boolean =>
   disk === undefined || (disk.image === GAP.image && disk.bytes === GAP.bytes)
 
-/** Disks that name no slot get the lowest free ones. */
+/** Returns the disks with their slots. Disks that name no slot get the lowest free slots. */
 export function slotted({ disks }: Pick<VmSpec, 'disks'>): SlottedDisk[] {
   const taken = new Set(disks.map(({ slot }) => slot))
   return disks.map((disk) => {
@@ -45,7 +47,7 @@ export function slotted({ disks }: Pick<VmSpec, 'disks'>): SlottedDisk[] {
   })
 }
 
-/** Leaves the slots out where they are the positions. */
+/** Removes `slot` from the disks if every slot equals the disk's position in the list. */
 export const plainly = (disks: readonly SlottedDisk[]): SpecDisk[] =>
   disks.every(({ slot }, index) => slot === index)
     ? disks.map(({ slot: _slot, ...disk }) => disk)
@@ -57,11 +59,11 @@ export const diskIn = (spec: Pick<VmSpec, 'disks'>, slot: number): SlottedDisk |
 export const slotCount = (disks: readonly SlottedDisk[]): number =>
   Math.max(0, ...disks.map(({ slot }) => slot + 1))
 
-/** The images that disks were given after the VM's creation. */
+/** Returns the images that disks were given after the VM's creation. */
 export const sourcesIn = ({ disks }: Pick<VmSpec, 'disks'>): DiskState =>
   disks.flatMap(({ source }) => source ?? [])
 
-/** Without what only the VM's hosts need. Another VM can be created from it. */
+/** Returns the spec without the disk keys that only the VM's hosts need, so that another VM can be created from it. */
 export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _removed, ...spec }: S): S {
   return {
     ...spec,
@@ -69,7 +71,10 @@ export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _removed
   } as S
 }
 
-/** The table above. New slots follow each other from the end of the state. */
+/**
+ * Returns the changes that make a disk state match the spec, by the table at the top of this file. New slots follow the
+ * end of the state consecutively.
+ */
 export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
   const slots = Math.max(state.length, slotCount(slotted(spec)))
   return Array.from({ length: slots }, (_, slot): DiskChange[] => {
@@ -85,14 +90,17 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
   }).flat()
 }
 
-/** The images from which these changes make disks. A blank disk is made from the image of a gap. */
+/** Returns the images from which the changes make disks. A blank disk is made from the image of a gap. */
 export const imagesFor = (changes: readonly DiskChange[], spec: VmSpec): DiskState =>
   changes.flatMap(({ image, slot }) => (image === undefined ? [] : [diskIn(spec, slot)?.source ?? GAP]))
 
 const isOtherDisc = ({ media, source }: SpecDisk, present: DiskImage): boolean =>
   media === 'cdrom' && source !== undefined && source.image !== present.image
 
-/** The image of a sidecar that is added replaces none. */
+/**
+ * Whether the spec replaces the container image in this disk's slot. The image of a newly added sidecar replaces
+ * nothing.
+ */
 const isOtherImage = (spec: VmSpec, disk: SlottedDisk, present: DiskImage | undefined): boolean =>
   isImageOf(spec, disk) &&
   disk.source !== undefined &&
@@ -103,7 +111,10 @@ const isOtherImage = (spec: VmSpec, disk: SlottedDisk, present: DiskImage | unde
 export const getsImage = (state: DiskState, spec: VmSpec): boolean =>
   isContainer(spec) && slotted(spec).some((disk) => isOtherImage(spec, disk, state[disk.slot]))
 
-/** The slots whose data is lost when the state is brought to the spec. A guest cannot write to a disc. */
+/**
+ * Returns the slots whose data is lost when the state is changed to match the spec. CD-ROMs do not count, because a
+ * guest cannot write to them.
+ */
 export const leavingSlots = (state: DiskState, spec: VmSpec): number[] =>
   [...state.keys()].filter(
     (slot) =>
@@ -112,7 +123,7 @@ export const leavingSlots = (state: DiskState, spec: VmSpec): number[] =>
       spec.removedDisks?.find((disk) => disk.slot === slot)?.media !== 'cdrom',
   )
 
-/** The spec without the changes of its disks that still wait: what a recovery point of this state has. */
+/** Returns the spec without its pending disk changes. A recovery point of this disk state stores that spec. */
 export function describing(state: DiskState, spec: VmSpec): VmSpec {
   if (changesFor(state, spec).length === 0) return spec
   const known = [...slotted(spec), ...slotted({ disks: spec.removedDisks ?? [] })]
@@ -127,7 +138,8 @@ export function describing(state: DiskState, spec: VmSpec): VmSpec {
     return [sizeMiB > 0 ? { ...disk, sizeMiB } : unsized]
   })
   if (disks.length === 0) return spec
-  // The order of the spec is that in which the guest boots. A disk that was removed is assumed to have been in its slot's place.
+  // The order of the spec's disks is the boot order. A removed disk is assumed to have been at the position of its
+  // slot.
   const place = ({ slot }: SlottedDisk): number => known.findIndex((each) => each.slot === slot)
   const isComplete = disks.every(({ slot }) => diskIn(spec, slot) !== undefined)
   const ordered = isComplete ? disks.toSorted((a, b) => place(a) - place(b)) : disks

@@ -1,4 +1,4 @@
-/** The disks of a VM on a host, compared with a disk state (protocols/disk-state.ts). */
+/** Compares the disks of a VM on a host with a disk state (protocols/disk-state.ts). */
 import { type DiskState, hasImages } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import type { Grant } from '../../storage/records.ts'
@@ -6,11 +6,13 @@ import type { VmSpec } from './spec.ts'
 import { diskIn, isGap, MIB } from './disk-slots.ts'
 
 /**
+ * How the disks on a host compare with a disk state:
+ *
  *   missing      the host has no disks of the VM
- *   incomplete   each of its disks is as the state has it, and the state has more. They stay, and the others are added
- *   stale        a disk was made from another image, or the state lacks it. All disks are of one moment, so none of them stays
+ *   incomplete   the host's disks match the state, and the state has more. The missing disks are added
+ *   stale        a disk was made from another image, or the state lacks it. All disks must be of one moment, so none stays
  *   replaced     a restore has given the VM other disks, perhaps from the same images
- *   lost         the host has had the disks, and has none now, or others. They may be on a disk that is not mounted
+ *   lost         the host had the disks, and has none or others. They may be on a disk that is not mounted
  */
 export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced' | 'lost'
 
@@ -21,7 +23,10 @@ export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: Di
   return madeFrom.length < state.length ? 'incomplete' : 'current'
 }
 
-/** Whether disks that were made from these images, and for that restore, are those of a grant. */
+/**
+ * Whether a host's disks are the disks of a grant. `madeFrom` lists their images, and `madeFor` is the restore for
+ * which they were made.
+ */
 export const areDisksOf = (
   { disks, origin }: Pick<Grant, 'disks' | 'origin'>,
   madeFrom: readonly ImageId[],
@@ -31,19 +36,19 @@ export const areDisksOf = (
 export const DELETION_LOST = 'no host has it: a recovery of the log has lost its deletion'
 export const PASSED_ON =
   'this host has passed it on, and the host that has it has not reported since a recovery'
-/** The last words of a VM's `why`, if a standby has taken the VM over and cannot find its copy. */
+/** The end of a VM's `why`, if a standby has taken the VM over and cannot find its copy. */
 export const COPY_LOST = 'was to go on is not on this host'
 export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
 
-/** The disks that a host has to add to those that it has. */
+/** Returns the disks that a host has to add to its existing disks. */
 export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): DiskState =>
   compareDisks(madeFrom, state) === 'incomplete' ? state.slice(madeFrom.length) : []
 
-/** Each disk with the size in the spec, where that is larger. */
+/** Returns the state with each disk grown to its size in the spec, where that size is larger. */
 export const grownTo = (state: DiskState, spec: VmSpec): DiskState =>
   state.map(({ image, bytes }, slot) => {
     const { sizeMiB = 0, source } = diskIn(spec, slot) ?? {}
-    // A gap that grew would pass for the disk that is still to be made from its source.
+    // A gap keeps its size. If it grew, it would be mistaken for the disk that is still to be made from its source.
     return {
       image,
       bytes: source !== undefined && isGap({ image, bytes }) ? bytes : Math.max(bytes, sizeMiB * MIB),

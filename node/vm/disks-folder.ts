@@ -1,7 +1,7 @@
 /** Messages for a host whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/disks/folder/folder-id.ts). */
 import type { Failure } from '../../protocols/errors.ts'
 
-/** Follows the name of the host. */
+/** The text that follows the host's name in a message. */
 export const LACKS_FOLDER = 'lacks its folder of disks'
 
 export const idRecordOf = (folder: string): string => `${folder}.id`

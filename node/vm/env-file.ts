@@ -11,23 +11,26 @@ export const variablesIn = (text: string): [name: string, value: string][] =>
     return name === undefined ? [] : [[name, value]]
   })
 
-/** It quotes no line, which may hold a password. */
+/**
+ * Returns why the text is no valid env file, or undefined. The message quotes no line, because a line may hold a
+ * password.
+ */
 export function envFileFault(text: string): string | undefined {
   if (/^\s*#(!|cloud-)/.test(text)) return 'a container has no cloud-init: write lines of NAME=value'
   const at = linesOf(text).findIndex((line) => !SKIPPED.test(line) && !ASSIGNMENT.test(line))
   return at < 0 ? undefined : `line ${at + 1} is not NAME=value`
 }
 
-/** No format that a VM takes looks like this. */
+/** Whether user data is an env file. No format of user data for VMs looks like an env file. */
 export const isEnvFile = (text: string): boolean =>
   envFileFault(text) === undefined && variablesIn(text).length > 0
 
-/** Fills the placeholders of each line. A value with a line break would set other variables. */
+/** Fills the placeholders of each line. A value with a line break is refused, because it would set other variables. */
 export function filledLines(
   text: string,
   fill: (line: string) => string,
 ): { text: string } | { why: string } {
-  // A secret from a file usually ends with one.
+  // A trailing line break is dropped, because a secret from a file usually ends with one.
   const lines = linesOf(text).map((line) => fill(line).replace(/\r?\n$/, ''))
   const at = lines.findIndex((line) => /[\r\n\0]/.test(line))
   return at < 0

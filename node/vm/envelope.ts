@@ -1,10 +1,11 @@
 /**
- * Named values that only the hosts of one site can read, for one project. The construction is that of age's X25519 recipients, with
- * AES-256-GCM: a random key encrypts the values, and is wrapped for each host under HKDF-SHA-256 of an ephemeral X25519 exchange.
+ * Encrypts named values so that only the hosts of one site can read them, for one project. The construction is that of
+ * age's X25519 recipients, with AES-256-GCM: a random key encrypts the values, and is wrapped for each host under
+ * HKDF-SHA-256 of an ephemeral X25519 exchange.
  *
- *   1:SITE:PROJECT:VALUES:WRAPPED:WRAPPED…      the last ones in base64url
+ *   1:SITE:PROJECT:VALUES:WRAPPED:WRAPPED…      VALUES and WRAPPED are in base64url
  *
- * Site and project are authenticated with the values and with each wrapped key: under other names nothing opens.
+ * Site and project are authenticated with the values and with each wrapped key, so decryption fails under other names.
  */
 import {
   createCipheriv,
@@ -19,23 +20,26 @@ import { z } from 'zod'
 import { SEALED_HOSTS_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
 import { splitSealed } from './sealed-user-data.ts'
 
-/** By name. */
+/** The names of the site and the project for which an envelope is sealed. */
 type Audience = { readonly site: string; readonly project: string }
 export type SecretValues = ReadonlyMap<string, string>
-/** 32 random bytes. */
+/** Returns 32 random bytes. */
 type NewKey = () => Uint8Array
 
 const [KEY_BYTES, TAG_BYTES] = [32, 16]
-/** Of a wrapped key, with its colon. */
+/** The number of characters of a wrapped key, including its colon. */
 const WRAPPED_LENGTH = 1 + Math.ceil(((2 * KEY_BYTES + TAG_BYTES) * 4) / 3)
-/** Each key encrypts one message. */
+/** A constant nonce is safe, because each key encrypts only one message. */
 const NONCE = Buffer.alloc(12)
-/** Before the 32 bytes of an X25519 key (RFC 8410). */
+/** The DER prefixes that precede the 32 bytes of an X25519 key (RFC 8410). */
 const PKCS8_HEAD = Buffer.from('302e020100300506032b656e04220420', 'hex')
 const SPKI_HEAD = Buffer.from('302a300506032b656e032100', 'hex')
 const entries = z.array(z.tuple([z.string(), z.string()]))
 
-/** @param hosts Their public X25519 keys. */
+/**
+ * Encrypts values into an envelope.
+ * @param hosts The public X25519 keys of the hosts that may open the envelope.
+ */
 export function seal(
   values: SecretValues,
   to: Audience,
@@ -49,13 +53,13 @@ export function seal(
   )
 }
 
-/** As the envelope says. It is true if the envelope opens. */
+/** Returns the site and project that the envelope claims. The claim is authentic only if the envelope opens. */
 export function audienceOf(envelope: string): Audience {
   const [, site = '', project = ''] = envelope.split(':', 3)
   return { site, project }
 }
 
-/** Undefined unless it was sealed for this private key, and is unchanged. */
+/** Decrypts an envelope. Returns undefined unless the envelope was sealed for this private key and is unchanged. */
 export function unseal(envelope: string, own: Uint8Array): SecretValues | undefined {
   const { body, head } = partsOf(envelope)
   const key = keyOf(envelope, own)
@@ -64,7 +68,7 @@ export function unseal(envelope: string, own: Uint8Array): SecretValues | undefi
   return key && attempt(() => new Map(entries.parse(read(key))))
 }
 
-/** The same envelope, which one more host can open. In a full one that host replaces the last. */
+/** Returns the envelope with its key wrapped for one more host. In a full envelope that host replaces the last host. */
 export function sealedAlsoFor(
   envelope: string,
   own: Uint8Array,
@@ -78,7 +82,10 @@ export function sealedAlsoFor(
   )
 }
 
-/** Of user data as it is stored. It counts the room for hosts that are added later. */
+/**
+ * Returns why user data in its stored form is too long, or undefined. The length includes space for the keys of hosts
+ * that are added later.
+ */
 export function whyTooLong(userData: string): string | undefined {
   const length = splitSealed(userData).envelopes.reduce(
     (sum, each) => sum + WRAPPED_LENGTH * (SEALED_HOSTS_MAX - partsOf(each).wrapped.length),
@@ -136,7 +143,7 @@ function decrypt(key: Uint8Array, head: string, sealed: Buffer): Buffer {
   return Buffer.concat([cipher.update(sealed.subarray(0, -TAG_BYTES)), cipher.final()])
 }
 
-/** The error is dropped: its text may quote a value. */
+/** Returns the result of `run`, or undefined if it throws. The error is dropped because its text may quote a secret. */
 function attempt<T>(run: () => T): T | undefined {
   try {
     return run()

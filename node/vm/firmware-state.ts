@@ -1,13 +1,14 @@
 /**
- * What a guest keeps outside its disks, as the one value that moves, points and copies carry as its `variables`:
+ * Packs the state that a guest keeps outside its disks into the one value that moves, points and copies carry as its
+ * `variables`:
  *
- *   a zstd frame        the UEFI variables; empty if it has none
- *   a skippable frame   only with a TPM: its state, and the length of that again. zstd passes over it, so every version reads the first
+ *   a zstd frame        the UEFI variables; empty if the guest has none
+ *   a skippable frame   only with a TPM: its state, then the state's length. zstd skips it, so every version reads the first frame
  */
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../protocols/limits.ts'
 
-/** A part that the guest lacks is empty. */
+/** The UEFI variables and the TPM state of a guest. A part that the guest lacks is empty. */
 export type FirmwareState = { readonly uefi: Buffer; readonly tpm: Buffer }
 
 const SKIPPABLE = 0x184d_2a50
@@ -18,7 +19,7 @@ export function packState({ tpm, uefi }: FirmwareState): Buffer | undefined {
   return Buffer.concat([zstdCompressSync(uefi), headerOf(tpm.length), tpm, word(tpm.length)])
 }
 
-/** @throws Error when it is damaged or too large. */
+/** @throws Error when the packed state is damaged or too large. */
 export function unpackState(packed: Uint8Array): FirmwareState {
   const bytes = Buffer.from(packed)
   const uefi = zstdDecompressSync(bytes, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })

@@ -1,10 +1,10 @@
-/** Names files of other programs that are given as a VM spec, and says how their VM is made here. */
+/** Recognizes files of other programs that are given as a VM spec, and says how to create their VM in Godwit. */
 
 const IMPORT = '`godwit vm import FILE` makes a VM of it'
 const FLAGS =
   'import its disk with `godwit image import NAME FILE`, then `godwit vm create NAME --image NAME`'
 
-/** The first that matches counts. */
+/** The known file formats, each with its advice. The first pattern that matches wins. */
 const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[] = [
   [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<domain[\s>]/, 'a libvirt domain', IMPORT],
   [
@@ -18,7 +18,7 @@ const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[]
   [/^(scsi|virtio|ide|sata|net)\d+: ?\S+[:=]/m, 'the configuration of a Proxmox VM', IMPORT],
   [/^\.encoding ?=|^virtualHW\.version ?=/m, 'the configuration of a VMware VM', FLAGS],
   [
-    // A spec has `services` too.
+    // A VM spec can have `services` too, so a file with `disks` does not match.
     /^(?![\s\S]*(?<![^\r\n])["']?disks["']? *:)(?:[\s\S]*\n)?services:[ \t]*(#.*)?(\r|\n|$)/,
     'a Compose file',
     '`godwit import FILE` prints specs for it',
@@ -36,7 +36,7 @@ const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[]
   ],
 ]
 
-/** Undefined for what may be a spec. */
+/** Returns an error message if the text is a file of another program, or undefined if it may be a spec. */
 export function foreignFile(text: string): string | undefined {
   const found = FORMS.find(([pattern]) => pattern.test(text))
   return found && `this is ${found[1]}, not a VM spec: ${found[2]}`

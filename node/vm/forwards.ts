@@ -1,19 +1,22 @@
-/** Ports of the host that lead to a guest on the user network, written as other tools write them: `8022:22`, `127.0.0.1:53:53/udp`. */
+/**
+ * Parses port forwards from the host to a guest on the user network. They are written as in other tools: `8022:22`,
+ * `127.0.0.1:53:53/udp`.
+ */
 
 export type Forward = {
   readonly protocol: 'tcp' | 'udp'
-  /** Address of the host that listens; empty: all. */
+  /** The host address to listen on, or empty for all addresses. */
   readonly address: string
   readonly port: number
   readonly guestPort: number
 }
 
-/** A socket of the host that listens. */
+/** A listening socket on the host. */
 export type Listener = Pick<Forward, 'protocol' | 'address' | 'port'>
 
 const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/
 
-/** Undefined when the text is not a forward. QEMU 7.2 listens on IPv4 addresses only. */
+/** Parses a port forward, or returns undefined if the text is invalid. QEMU 7.2 listens on IPv4 addresses only. */
 export function parseForward(text: string): Forward | undefined {
   const found = /^(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:\/(tcp|udp))?$/i.exec(text)
   if (found === null) return undefined
@@ -36,7 +39,10 @@ export const takes = (listener: Listener, { protocol, address, port }: Forward):
 
 const isAny = (address: string): boolean => address === '' || address === '0.0.0.0'
 
-/** The port of the host that a forward takes: `8022/tcp`. Two addresses may share it, which is rare enough to be refused. */
+/**
+ * Returns the host port that a forward occupies, such as `8022/tcp`. The address is ignored: forwards of one port on
+ * two addresses are rare enough to be refused.
+ */
 export function hostPort(text: string): string {
   const forward = parseForward(text)
   return forward === undefined ? text : `${forward.port}/${forward.protocol}`

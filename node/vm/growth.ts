@@ -1,18 +1,25 @@
 /**
- * The empty sockets for CPUs and memory that a machine has from layout 4 on. Pure.
+ * Computes the empty sockets for hot-plugged CPUs and memory that a machine has from layout 4 on. Pure.
  *
- * Invariant: they are the same before and after growth, so the destination of a live move builds the same machine.
+ * Invariant: the sockets are the same before and after growth, so the destination of a live move builds the same
+ * machine.
  */
 import type { VmSpec } from './spec.ts'
 import { MEMORY_SLOTS } from '../../protocols/limits.ts'
 
 type Spec = Pick<VmSpec, 'arch' | 'cpus' | 'machine' | 'memoryMiB' | 'pluggedCpus' | 'pluggedMiB' | 'runtime'>
 
-/** A guest's kernel keeps memory for each socket, so there are steps. */
+/**
+ * The possible numbers of CPU sockets. A guest's kernel reserves memory for each socket, so a guest gets the smallest
+ * number that fits.
+ */
 const CPU_SOCKETS = [16, 64]
 /** Linux adds memory in sections of this size. */
 const MODULE_MIB = 128
-/** For empty slots Linux sets 64 MiB aside, which a smaller guest would miss. */
+/**
+ * The least boot memory with which a guest gets memory slots. Linux reserves 64 MiB for empty slots, which a smaller
+ * guest cannot spare.
+ */
 const GROWS_FROM_MIB = 512
 /** Up to this size a guest needs only the 36 address bits that every host has (address-bits.ts). */
 const SMALL_MIB = 20 * 1_024
@@ -34,7 +41,7 @@ export function memoryMaxMiB(spec: Spec): number | undefined {
   return hasSockets(spec) && boot >= GROWS_FROM_MIB ? Math.max(SMALL_MIB, 2 * boot) : undefined
 }
 
-/** Why the machine cannot get the CPUs and the memory of `next` while it runs. */
+/** Returns why the running machine cannot get the CPUs and the memory of `next`, or undefined if it can. */
 export function whyNoGrowth(running: Spec, next: Pick<Spec, 'cpus' | 'memoryMiB'>): string | undefined {
   const [cpus, moreMiB] = [cpusMax(running) ?? running.cpus, next.memoryMiB - running.memoryMiB]
   const mostMiB = memoryMaxMiB(running)

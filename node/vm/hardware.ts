@@ -1,6 +1,6 @@
 /**
- * Virtual hardware other than x86-64 with virtio: what a spec gets where it names none, and which keys go together. Needs no zod, so that
- * the CLI may load it.
+ * Defines the defaults and the valid key combinations for virtual hardware other than x86-64 with virtio. This file
+ * needs no zod, so that the CLI may load it.
  */
 import type { VmSpec } from './spec.ts'
 import type { BUSES, CARD_MODELS } from './spec-options.ts'
@@ -15,14 +15,17 @@ type Path = (string | number)[]
 
 export const archOf = ({ arch = 'x86-64' }: Pick<VmSpec, 'arch'>): Arch => arch
 
-/** The installer of Windows has no drivers for virtio. */
+/** Returns the bus of a disk. Windows defaults to SATA, because its installer has no virtio drivers. */
 export const busOf = ({ os }: System, { bus }: Pick<Disk, 'bus'>): (typeof BUSES)[number] =>
   bus ?? (os === 'windows' ? 'sata' : 'virtio')
 
 export const modelOf = ({ os }: System, { model }: Pick<Card, 'model'>): (typeof CARD_MODELS)[number] =>
   model ?? (os === 'windows' ? 'e1000e' : 'virtio')
 
-/** An installed system may not boot from another bus, so a change of `os` leaves the disks and cards that the VM has as they are. */
+/**
+ * Keeps the buses of existing disks and the models of existing NICs when `os` changes, because an installed system may
+ * not boot from another bus.
+ */
 export function withDevicesOf(before: VmSpec, after: VmSpec): VmSpec {
   if (before.os === after.os) return after
   const isOld = ({ slot }: Disk, at: number): boolean =>
@@ -38,7 +41,7 @@ export function withDevicesOf(before: VmSpec, after: VmSpec): VmSpec {
   }
 }
 
-/** Of a spec as it is written, before the schema fills in `bios`. */
+/** Adds `firmware: uefi` to a written spec that needs UEFI, before the schema fills in the default `bios`. */
 export function withImpliedFirmware(written: Readonly<Record<string, unknown>>): object {
   const { arch, firmware, runtime = 'qemu', secureBoot } = written
   const needsUefi = secureBoot === true || arch === 'arm64' || arch === 'aarch64'
@@ -47,7 +50,7 @@ export function withImpliedFirmware(written: Readonly<Record<string, unknown>>):
     : written
 }
 
-/** The keys that ask for such hardware. */
+/** Returns the paths of the keys with which a spec asks for non-default virtual hardware. */
 export const hardwareKeys = (spec: Written): Path[] => [
   ...(['os', 'tpm', 'secureBoot', 'uuid'] as const).flatMap((key) =>
     spec[key] === undefined ? [] : [[key]],
@@ -56,7 +59,7 @@ export const hardwareKeys = (spec: Written): Path[] => [
   ...spec.nics.flatMap(({ model }, at) => (model === undefined ? [] : [['nics', at, 'model']])),
 ]
 
-/** A key for whose device machine layout 1 has no place. */
+/** Returns a key of the spec whose device needs machine layout 2, if there is one. */
 export const keyOfLayoutTwo = (spec: Written): string | undefined =>
   spec.arch === 'arm64' && spec.runtime === undefined
     ? 'arch'
@@ -64,7 +67,10 @@ export const keyOfLayoutTwo = (spec: Written): string | undefined =>
         .map((path) => String(path.at(-1)))
         .find((key) => key !== 'uuid')
 
-/** What an existing VM cannot get. Its spec names no layout if that is the first. */
+/**
+ * Returns why an existing VM cannot get the changed spec, or undefined if it can. A stored spec without `machine` has
+ * layout 1.
+ */
 export function whyNotChanged(before: VmSpec, after: VmSpec): string | undefined {
   if (after.arch !== before.arch && after.runtime === undefined)
     return 'arch of an existing VM cannot be changed: create another VM'
@@ -76,7 +82,7 @@ export function whyNotChanged(before: VmSpec, after: VmSpec): string | undefined
 
 type Refuse = (path: Path, message: string) => void
 
-/** Checks that involve more than one key. */
+/** Runs the hardware checks that involve more than one key. */
 export function checkHardware(spec: Written, refuse: Refuse): void {
   if (spec.runtime !== undefined) {
     for (const path of hardwareKeys(spec)) refuse(path, `only a VM has this key, not runtime ${spec.runtime}`)
@@ -98,7 +104,7 @@ function checkArm64(
 ): void {
   if (firmware !== 'uefi') refuse(['firmware'], 'an arm64 guest boots with uefi')
   if (os !== undefined) refuse(['os'], 'windows is for x86-64 guests only')
-  // Without SMM the guest's kernel could replace the keys.
+  // arm64 has no System Management Mode (SMM), so the guest's kernel could replace the Secure Boot keys.
   if (secureBoot === true) refuse(['secureBoot'], 'is for x86-64 guests only')
   if (!ARM64_MODELS.test(cpuModel))
     refuse(['cpuModel'], `an arm64 guest has host, max or a model such as cortex-a72, not ${cpuModel}`)

@@ -8,7 +8,7 @@ type Setting = { readonly summary: string } & (
   | { readonly otherwise: number; readonly min: number; readonly max: number }
 )
 
-/** Never change a default: stored specs omit it. */
+/** The health settings, with their defaults in `otherwise`. Never change a default, because stored specs omit it. */
 export const HEALTH_SETTINGS = {
   interval: { summary: 'time between two tries of the checks', otherwise: '10s', longest: '1h' },
   timeout: { summary: 'time after which a check has failed', otherwise: '5s', longest: '1m' },
@@ -73,7 +73,10 @@ export function isAllowed(key: HealthKey, value: string | number): boolean {
 
 type Nics = readonly { readonly kind: string; readonly forwards?: readonly string[] | undefined }[]
 
-/** A check that can never reach the guest would restart one that is well. */
+/**
+ * Returns why the host cannot reach the port of a check, or undefined if it can. Such a check would restart a healthy
+ * guest.
+ */
 export function whyUnreachable(check: string, nics: Nics): string | undefined {
   const port = serverOf(check)?.port
   const leadsThere = ({ guestPort, protocol }: Forward): boolean => guestPort === port && protocol === 'tcp'

@@ -1,16 +1,20 @@
 /**
- * The spec of an isolated clone, which drills and `--as` start. The original spec may come from a limited site, and the clone may run at a
- * trusted one. Pure.
+ * Builds the spec of an isolated clone, which drills and `--as` start. The original spec may come from a limited site,
+ * and the clone may run at a trusted one. Pure.
  *
- * Invariant: the clone gets the disks of its recovery point, and CPUs, memory and room. It gets nothing else that its host or site has
- * under a name. Each key of a spec has a row in the tables below, so a new key does not compile until somebody has decided about it.
+ * Invariant: the clone gets the disks of its recovery point, and CPUs, memory and disk space. It gets nothing else that
+ * its host or site has under a name. Each key of a spec has a row in the tables below, so a new key does not compile
+ * until somebody has decided about it.
  */
 import { refuse } from '../../protocols/outcome.ts'
 import type { SpecDisk } from './disk-slots.ts'
 import { isOfProgram } from './runtimes.ts'
 import type { VmSpec } from './spec.ts'
 
-/** What the clone has for each key. A function returns its value, or undefined to leave the key out. */
+/**
+ * A table that says for each key what the clone gets. A function returns the key's value, or undefined to leave the key
+ * out.
+ */
 type Table<T> = {
   readonly [K in keyof T]-?: 'kept' | 'dropped' | ((value: NonNullable<T[K]>) => T[K])
 }
@@ -44,15 +48,16 @@ const SPEC: Table<VmSpec> = {
   sidecars: (all) =>
     Object.fromEntries(Object.entries(all).map(([name, sidecar]) => [name, filtered(sidecar, CONTAINER)])),
 
-  // These keys say where the clone's data may be, and whose quota it uses. They open nothing to the guest.
+  // These keys say where the clone's data may be, and whose quota it uses. They give the guest access to nothing.
   project: 'kept',
   pool: 'kept',
   labels: 'kept',
   policy: 'kept',
-  // The clone serves nobody, so it is no member of a group.
+  // The clone serves no clients, so it belongs to no `apart` or `together` group.
   placement: ({ require }) => require && { require },
 
-  // These keys would lead to something of the host or the site: bridges, networks and ports, devices, secrets, workloads, other VMs.
+  // These keys would give access to resources of the host or the site: bridges, networks and ports, devices, secrets,
+  // workloads, other VMs.
   nics: () => [],
   tags: 'dropped',
   services: 'dropped',
@@ -61,7 +66,8 @@ const SPEC: Table<VmSpec> = {
   settings: 'dropped',
   dependsOn: () => [],
 
-  // The clone is there to be looked at, and leaves nothing behind. Without a rule of its own it would get that of the site.
+  // The clone exists only for inspection, and leaves nothing behind. Without an empty `protect` rule it would get the
+  // site's default rule.
   protect: () => ({}),
   failover: () => 'manual',
   autostart: () => false,
@@ -84,7 +90,7 @@ const DISK: Table<SpecDisk> = {
   mountable: 'kept',
   // The site may have a volume of that name. The clone gets the data of the point as an ordinary disk.
   volume: 'dropped',
-  // A start would fetch this image by its id, also one that belongs to another VM.
+  // A start would fetch this image by its id, even if the image belongs to another VM.
   source: 'dropped',
 }
 
@@ -118,8 +124,9 @@ export function isolatedSpec(spec: VmSpec, name: string): VmSpec {
 }
 
 /**
- * A folder of the host becomes an empty folder in memory, so that the container still finds its path and can write there. A part of the
- * folder whose name has an extension is probably a file, over which no folder can be mounted. The container then sees what its image has.
+ * A folder of the host becomes an empty folder in memory, so that the container still finds its path and can write
+ * there. A `subpath` whose name has an extension is probably a file, over which no folder can be mounted. The container
+ * then sees what its image has.
  */
 function isolatedMount(mount: Mount): Mount[] {
   const own = filtered(mount, MOUNT)
@@ -127,7 +134,7 @@ function isolatedMount(mount: Mount): Mount[] {
   return /\.[^/]+$/.test(mount.subpath ?? '') ? [] : [{ path: own.path, tmpfs: true }]
 }
 
-/** A key without a row is left out. */
+/** Applies a table to an object. A key without a row in the table is left out. */
 function filtered<T extends object>(from: T, table: Table<T>): T {
   const entries = Object.entries(from).flatMap(([key, value]: [string, unknown]) => {
     const row: unknown = table[key as keyof T]

@@ -1,16 +1,16 @@
 /**
- * The kernel of a container with `isolation: vm` is its one disc. So the VM keeps its version, and whatever carries disks carries the
- * kernel too: moves, copies, recovery points and backups. Pure.
+ * The kernel of a container with `isolation: vm` is its only CD-ROM. So the VM keeps its kernel version, and whatever
+ * carries disks carries the kernel too: moves, copies, recovery points and backups. Pure.
  */
 import { isSmallVm } from './runtimes.ts'
 import type { NewSpec } from './spec.ts'
 
 type Disk = NewSpec['disks'][number]
 
-/** What `godwit image kernel` calls its image. */
+/** Returns the name that `godwit image kernel` gives its image. */
 export const kernelName = (arch = 'x86-64'): string => `kernel-${arch}`
 
-/** The command that makes the image of that name, if it is a kernel. */
+/** Suggests the command that creates the named image, if the name is that of a kernel. */
 export function kernelAdvice(name: string): { check?: string } {
   if (name === kernelName()) return { check: 'godwit image kernel' }
   return name === kernelName('arm64') ? { check: 'godwit image kernel --arch arm64' } : {}
@@ -25,13 +25,16 @@ export const withKernel = <S extends NewSpec>(spec: S, place: Pick<Disk, 'slot'>
     ? { ...spec, disks: [...spec.disks, { image: kernelName(spec.arch), media: 'cdrom', ...place }] }
     : spec
 
-/** A list of disks that leaves out the container's kernel keeps it. The list may go by position (changed-disks.ts). */
+/**
+ * Adds the container's kernel to a written list of disks that leaves it out. The kernel keeps its position, because the
+ * list may be matched by position (changed-disks.ts).
+ */
 export function keepingKernel<S extends NewSpec>(before: NewSpec, written: S): S {
   const at = isSmallVm(before) ? before.disks.findIndex(isDisc) : -1
   if (at < 0 || written.disks.some(isDisc)) return written
   const { slot = at, ...disc } = before.disks[at] as Disk
   const hasSlots = written.disks.some((disk) => disk.slot !== undefined)
-  // Volumes go by their names, and have no position.
+  // Volumes are matched by name, so they do not count for the position.
   const position = before.disks.slice(0, at).filter(({ volume }) => volume === undefined).length
   const plain = written.disks.flatMap(({ volume }, index) => (volume === undefined ? index : []))
   const place = plain[position] ?? written.disks.length

@@ -1,8 +1,11 @@
-/** The MAC address of a card whose spec names none. */
+/** Derives the MAC address of a NIC whose spec names none. */
 import { createHash } from 'node:crypto'
 import type { VmId } from '../../protocols/ids.ts'
 
-/** The same on every host: QEMU's prefix 52:54 (locally administered) and 32 bits derived from the VM's id. */
+/**
+ * Returns a MAC address that is the same on every host: QEMU's prefix 52:54 (locally administered) and 32 bits derived
+ * from the VM's id.
+ */
 export function macOf(vm: VmId, index: number): string {
   const digest = createHash('sha256').update(`mac ${vm} ${index}`).digest()
   return [
@@ -12,5 +15,5 @@ export function macOf(vm: VmId, index: number): string {
   ].join(':')
 }
 
-/** Whether `macOf` may have made it. Addresses that people choose for QEMU start with 52:54:00. */
+/** Whether `macOf` may have made the address. Addresses that people choose for QEMU start with 52:54:00. */
 export const looksDerived = (mac: string): boolean => /^52:54:(?!00)/.test(mac)

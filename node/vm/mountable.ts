@@ -1,9 +1,9 @@
 /**
- * Which disks a host may mount. Pure.
+ * Decides which disks a host may mount. Pure.
  *
- * A crafted file system can take over the kernel that mounts it. So the site marks a disk as `mountable` when it enters the spec of a
- * container on the host's kernel, if it is blank or an image that a peer has converted. Moves and recovery points carry the spec, and
- * with it the marks. A free volume keeps the mark of the disk that it was.
+ * A crafted file system can take over the kernel that mounts it. So the site marks a disk as `mountable` when it enters
+ * the spec of a container on the host's kernel, if it is blank or an image that a peer has converted. Moves and
+ * recovery points carry the spec, and with it the marks. An unattached volume keeps the mark of the disk that it was.
  *
  * Invariant: a disk loses its mark before a guest with a kernel of its own can write to it, and never gets it back.
  */
@@ -15,14 +15,17 @@ import type { VolumeFacts } from './volume-disks.ts'
 import type { ContainerImage } from '../../storage/images/container-settings.ts'
 
 export type Origins = {
-  /** Of a VM that exists. */
+  /** The current spec, if the VM already exists. */
   readonly before?: NewSpec
   readonly volume?: VolumeFacts['volume']
-  /** What the converter has noted in the catalog; undefined for the image of a disk. */
+  /** Returns what the converter has recorded in the catalog about a container image, or undefined for a disk image. */
   containerIn(image: string): ContainerImage | undefined
 }
 
-/** Replaces the marks that the spec has. Fails with USAGE for a disk that its runtime cannot take. */
+/**
+ * Returns the spec with the `mountable` mark of each disk computed afresh. Fails with USAGE for a disk that the spec's
+ * runtime cannot use.
+ */
 export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome<S> {
   const all = slotted(spec)
   const why = all.map((disk) => whyNotImage(spec, disk, origins)).find(Boolean)
@@ -37,14 +40,14 @@ export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome
   const disks = spec.disks.map(({ mountable: _mark, ...disk }) =>
     sharesKernel(spec) ? { ...disk, mountable: true as const } : disk,
   )
-  // A restore can attach a removed disk again.
+  // Removed disks lose their marks too, because a restore can attach them again.
   const removedDisks = sharesKernel(spec)
     ? undefined
     : spec.removedDisks?.map(({ mountable: _mark, ...disk }) => disk)
   return ok({ ...spec, disks, ...(removedDisks && { removedDisks }) })
 }
 
-/** The same disk in the spec of before. */
+/** Returns the same disk in the VM's current spec, if that slot has the same image there. */
 function earlier({ image, slot, source }: SlottedDisk, { before }: Origins): SlottedDisk | undefined {
   const old = before && diskIn(before, slot)
   return old?.image === image && old?.source?.image === source?.image ? old : undefined

@@ -9,7 +9,7 @@ type Terms = {
   readonly exceptFailover?: boolean | undefined
 }
 
-/** A rule between VMs. */
+/** An `apart` or `together` rule between VMs. */
 export type Tie = Terms & { readonly kind: 'apart' | 'together'; readonly by: string }
 
 export type Rules = {
@@ -26,10 +26,13 @@ type Ruled = {
   readonly placement?: Rules | undefined
 }
 
-/** Half of the difference between an empty and a full host. */
+/** The default weight of a `prefer` rule, which is half of the difference in score between an empty and a full host. */
 export const PREFER_WEIGHT = 50
 
-/** State machines read ties with these three (node/state/ties.ts), so a change needs a feature level. */
+/**
+ * Returns the `apart` and `together` rules. The Raft state machines use `tiesIn`, `nameOfTie` and `isHard`
+ * (node/state/ties.ts), so changing these needs a feature level.
+ */
 export const tiesIn = (rules: Rules = {}): Tie[] =>
   (['apart', 'together'] as const).flatMap((kind) =>
     (rules[kind] ?? []).map((terms) => ({ ...terms, kind, by: terms.by ?? 'host' })),
@@ -40,7 +43,7 @@ export const isHard = ({ weight }: Tie): boolean => weight === undefined
 export const isEmpty = ({ otherSites, ...lists }: Rules = {}): boolean =>
   otherSites !== true && Object.values(lists).every((list = []) => list.length === 0)
 
-/** With its `labels`, which are requirements too. */
+/** Returns a spec's requirements of its host, from both `labels` and `placement.require`. */
 const requiredBy = ({ labels, placement }: Omit<Ruled, 'name'>): Clause[] => [
   ...Object.entries(labels).map(([name, value]): Clause => ({
     kind: 'label',
@@ -54,10 +57,13 @@ const requiredBy = ({ labels, placement }: Omit<Ruled, 'name'>): Clause[] => [
 
 const contradict = (texts: readonly string[]): string => `${texts.join(' and ')} contradict each other`
 
-/** Whether VMs that share a place of the first kind share one of the second too. */
+/**
+ * Whether VMs that share a domain of the kind `shared` also share one of the kind `by`. For example, VMs on one host
+ * are in one site.
+ */
 const implies = (shared: string, by: string): boolean => shared === by || shared === 'host' || by === 'site'
 
-/** Within one spec, with the key at which to report it. */
+/** Returns a contradiction among the rules of one spec, with the key at which to report it. */
 export function ownContradiction(spec: Ruled): { key: keyof Rules; why: string } | undefined {
   const clauses = exclusive(requiredBy(spec))
   if (clauses.length > 0) return { key: 'require', why: contradict(clauses.map(({ text }) => `"${text}"`)) }
@@ -77,7 +83,10 @@ export function ownContradiction(spec: Ruled): { key: keyof Rules; why: string }
 const hardTies = ({ placement }: Ruled, kind: Tie['kind']): Tie[] =>
   tiesIn(placement).filter((tie) => tie.kind === kind && isHard(tie))
 
-/** Between a VM and those with which it has to share a place, also by way of others. */
+/**
+ * Returns a contradiction between the rules of a VM and of the VMs that `together` binds to it, directly or
+ * transitively.
+ */
 export function contradiction(vm: Ruled, others: readonly Ruled[]): string | undefined {
   const members = [vm, ...others].flatMap((spec) => tiesIn(spec.placement).map((tie) => ({ spec, tie })))
   const groups = [...Map.groupBy(members, ({ tie }) => nameOfTie(tie))].flatMap(([name, all]) => {

@@ -1,4 +1,4 @@
-/** Which changes of a spec a guest can get while it runs. Pure. */
+/** Decides which changes of a spec can be hot-plugged into a running guest. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { areSameCards, changedKeys } from './changed-spec.ts'
@@ -8,18 +8,18 @@ import { bootCpus, whyNoGrowth } from './growth.ts'
 import { busOf, modelOf } from './hardware.ts'
 import { isContainer } from './runtimes.ts'
 
-/** Ports that a machine of layout 2 or later has in any case. */
+/** The least numbers of ports for NICs and disks in a machine of layout 2 or later. */
 export const PORTS_MIN = { cards: 2, disks: 2 }
 
 export type Plugs = {
-  /** Of the machine afterwards. A live move builds the same machine from it. */
+  /** The spec of the machine after the hot-plug. A live move builds the same machine from it. */
   readonly spec: VmSpec
-  /** The keys that differ from those of the machine before. */
+  /** The spec keys that the hot-plug changes. */
   readonly keys: readonly string[]
   readonly changes: readonly DiskChange[]
-  /** Slots of the disks and discs that the guest gets. */
+  /** The slots of the disks and CD-ROMs that the guest gets. */
   readonly slots: readonly number[]
-  /** Positions of the network cards that it gets. */
+  /** The positions in `nics` of the NICs that the guest gets. */
   readonly cards: readonly number[]
 }
 
@@ -27,7 +27,10 @@ type Refused = { readonly why: string }
 
 const PLUGGED = ['cpus', 'memoryMiB', 'disks', 'nics']
 
-/** @param asked The keys that are to take effect; all that wait if it is empty. */
+/**
+ * Returns what to hot-plug so that the running machine matches `next`, or why that is impossible.
+ * @param asked The keys that are to take effect. An empty list means all pending keys.
+ */
 export function plugsFor(
   started: VmSpec,
   next: VmSpec,
@@ -60,7 +63,8 @@ function grown(started: VmSpec, next: VmSpec, keys: readonly string[]): VmSpec |
   if (cpus === started.cpus && moreMiB === 0) return started
   const why = whyNoGrowth(started, { cpus, memoryMiB })
   const plugged = moreMiB > 0 && { pluggedMiB: [...(started.pluggedMiB ?? []), moreMiB] }
-  // A card of layout 5 has a queue for each CPU that the guest booted with. Older peers do not know the key `pluggedCpus`.
+  // A NIC of layout 5 has a queue for each CPU that the guest booted with. Older peers do not know the key
+  // `pluggedCpus`.
   const pluggedCpus = (started.machine ?? 1) >= 5 ? cpus - bootCpus(started) : 0
   return why === undefined
     ? { ...started, cpus, memoryMiB, ...plugged, ...(pluggedCpus > 0 && { pluggedCpus }) }
@@ -87,7 +91,7 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   }
   const portless = added.find(({ slot }) => slot >= Math.max(PORTS_MIN.disks, state.length))
   if (portless !== undefined) return { why: `its machine has no free port for disk ${portless.slot}` }
-  // The order gives each disc its drive.
+  // The order of the disks must not change, because it assigns each CD-ROM its drive.
   if (own.some(({ slot }, at) => wanted.filter((disk) => !added.includes(disk))[at]?.slot !== slot))
     return { why: 'the order of its disks is fixed when its machine starts' }
   const discs = own.filter(({ slot, source }) => !isDeepStrictEqual(source, diskIn(next, slot)?.source))

@@ -1,17 +1,23 @@
-/** The spec (spec.ts) of a workload that a driver program runs: its one key, and the keys that it cannot have. Pure. */
+/**
+ * The spec (spec.ts) of a workload that a driver program runs: its key `settings`, and the keys that it cannot have.
+ * Pure.
+ */
 import { z } from 'zod'
 import { BASE_MODEL } from './cpu-levels.ts'
 import { isOfProgram, type Run } from './runtimes.ts'
 import { word } from './spec-container.ts'
 
-/** The program gets those of all its workloads every few seconds. */
+/** The most settings of one workload. The driver program gets the settings of all its workloads every few seconds. */
 const SETTINGS_MAX = 32
 
 export const settings = z
   .record(z.string().regex(/^[A-Za-z][\w.-]{0,62}$/, 'a letter, then letters, digits and _ . -'), word)
   .refine((all) => Object.keys(all).length <= SETTINGS_MAX, `at most ${SETTINGS_MAX} settings`)
 
-/** What the program gets, and what Godwit does without it. Every other key would have no effect. */
+/**
+ * The keys that the driver program gets, or that Godwit handles without the program. Every other key would have no
+ * effect.
+ */
 const ALLOWED: ReadonlySet<string> = new Set([
   'version',
   'name',

@@ -7,14 +7,17 @@ import { durationMs, UNIT_MS } from '../base/duration.ts'
 type Unit = keyof typeof UNIT_MS
 export type Span = { readonly unit: Unit; readonly ms: number }
 
-/** A point takes some tenths of a second of CPU. */
+/** The shortest interval between recovery points. Each point takes some tenths of a second of CPU. */
 export const EVERY_MS_MIN = 5_000
 export const DEFAULT_KEEP = '24h,7d,4w'
 export const DEFAULT_BACKUP_KEEP = '24h,7d,4w,6mo'
 export const DEFAULT_RPO = '1m'
-/** A replica is as old as the time between two points, and a transfer. */
+/** The shortest rpo. A replica's age can reach the interval between two points plus the time of a transfer. */
 export const RPO_MS_MIN = 2 * EVERY_MS_MIN
-/** Of the points that are made for the rpo, one stays for each `every`, or for each hour. The others stay this long at most. */
+/**
+ * The longest lifetime of the extra points that are made only for the rpo. One point in each `every` interval, by
+ * default each hour, is exempt.
+ */
 const BETWEEN_KEEP_MS = UNIT_MS.h
 
 type Rule = {
@@ -33,8 +36,8 @@ export const storedRpo = <T>(written: T): T | '0' =>
 export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number => parseSpan(rpo)?.ms ?? Infinity
 
 /**
- * The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. A synchronous rule goes
- * through `pointRuleOf` (node/state/replica-targets.ts) first.
+ * Returns the time between two recovery points, or undefined if none are made. Two thirds of the rpo are left for the
+ * transfer. A synchronous rule goes through `pointRuleOf` (node/state/replica-targets.ts) first.
  */
 export function captureMsOf(rule: Rule): number | undefined {
   const everyMs = parseSpan(rule.every ?? '')?.ms
@@ -42,19 +45,22 @@ export function captureMsOf(rule: Rule): number | undefined {
   return Math.min(everyMs ?? Infinity, Math.max(EVERY_MS_MIN, Math.floor(rpoMsOf(rule) / 3)))
 }
 
-/** The time between the points that `keep` applies to; undefined if it applies to all. */
+/** Returns the time between the recovery points to which `keep` applies, or undefined if it applies to all points. */
 export function historyMsOf(rule: Rule): number | undefined {
   const everyMs = parseSpan(rule.every ?? '')?.ms ?? UNIT_MS.h
   return (captureMsOf(rule) ?? Infinity) < everyMs ? everyMs : undefined
 }
 
-/** A duration in the form in which it is stored: `90s`, `6mo`. Released peers read no other, so this form must not grow. */
+/** Parses a duration in its stored form, such as `90s` or `6mo`. Released peers read no other form, so do not extend it. */
 export function parseSpan(text: string): Span | undefined {
   const [, unit] = /^[1-9]\d{0,4} ?(s|mo|m|h|d|w|y)$/.exec(text.trim()) ?? []
   return unit === undefined ? undefined : { unit: unit as Unit, ms: durationMs(text) }
 }
 
-/** The stored form of a typed duration: `90m` for `1.5h`. Other texts stay, for the schema to refuse; so does `1M`, which may mean a month. */
+/**
+ * Returns the stored form of a typed duration, such as `90m` for `1.5h`. Invalid texts stay unchanged for the schema to
+ * refuse. So does `1M`, which may mean a month.
+ */
 export function storedSpan<T extends string | undefined>(typed: T): T | string {
   if (typed === undefined || parseSpan(typed) !== undefined || /M\b/.test(typed)) return typed
   const ms = Math.round(durationMs(typed))
@@ -62,13 +68,19 @@ export function storedSpan<T extends string | undefined>(typed: T): T | string {
   return unit === undefined ? typed : `${ms / UNIT_MS[unit]}${unit}`
 }
 
-/** `24h,7d,4w`: all points for the first span, then the first of each day for 7 days, and so on. Undefined for any other text. */
+/**
+ * Parses a retention rule, or returns undefined if it is invalid. `24h,7d,4w` keeps all points for 24 hours, the first
+ * point of each day for 7 days, and so on.
+ */
 export function parseKeep(text: string): Span[] | undefined {
   const spans = text.split(/[,;]/).map(parseSpan)
   return spans.every((span) => span !== undefined) ? spans : undefined
 }
 
-/** Says what the minutes of a rule are; undefined if it has none. In restic and btrbk `12m` is twelve months. */
+/**
+ * Returns a note that `m` in a retention rule means minutes, or undefined if the rule has no `m`. In restic and btrbk
+ * `12m` is twelve months.
+ */
 export function minutesIn(keep: string): string | undefined {
   const span = parseKeep(keep)?.findLast(({ unit }) => unit === 'm')
   const count = (span?.ms ?? 0) / UNIT_MS.m
@@ -77,7 +89,10 @@ export function minutesIn(keep: string): string | undefined {
 
 type Keeping = { readonly keep?: string | undefined; readonly backups?: readonly Keeping[] | undefined }
 
-/** Why a rule cannot be meant: it has minutes after a longer duration of a day or more. Stored rules, as `before`, stay valid. */
+/**
+ * Returns an error if a retention rule probably uses `m` for months: it has minutes after a longer duration of a day or
+ * more. Rules that are already stored in `before` stay valid.
+ */
 export function whyMisread(rule: Keeping = {}, before: Keeping = {}): string | undefined {
   const keepsOf = (of: Keeping): string[] => [of, ...(of.backups ?? [])].flatMap(({ keep }) => keep ?? [])
   const isLate = ({ ms, unit }: Span, at: number, spans: readonly Span[]): boolean =>
@@ -86,7 +101,7 @@ export function whyMisread(rule: Keeping = {}, before: Keeping = {}): string | u
   return keep && `keep ${keep}: ${minutesIn(keep)}, and for minutes put them first`
 }
 
-/** The number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */
+/** Returns the number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */
 function periodOf(unit: Unit, atMs: number): number {
   const date = new Date(atMs)
   if (unit === 'y') return date.getUTCFullYear()
@@ -96,10 +111,10 @@ function periodOf(unit: Unit, atMs: number): number {
 }
 
 /**
- * How long a point stays under a rule.
+ * Returns how long a recovery point is kept under a retention rule.
  *
- * @param beforeMs The time of the point before it at the same holder.
- * @param everyMs From `historyMsOf`.
+ * @param beforeMs The time of the previous point at the same holder.
+ * @param everyMs The result of `historyMsOf`.
  */
 export function lifetimeMs(
   keep: string,
@@ -109,7 +124,7 @@ export function lifetimeMs(
 ): number {
   const isFirstOf = (unit: Unit): boolean =>
     beforeMs === undefined || periodOf(unit, beforeMs) !== periodOf(unit, atMs)
-  // A later version may write a rule that this one cannot read.
+  // A later version may write a rule that this version cannot read. The point is then kept indefinitely.
   const spans = parseKeep(keep) ?? [{ unit: 's', ms: Infinity }]
   const isBetween =
     everyMs !== undefined &&

@@ -4,7 +4,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import type { Grant } from '../../storage/records.ts'
 
-/** A VM as a log gives it to a host. */
+/** A VM as a Raft log assigns it to a host. */
 type Placed = VmRecord & Pick<Grant, 'disks' | 'epoch' | 'origin'> & { readonly deleting?: boolean }
 
 export const newGrant = (vm: VmId, placed: Placed): Grant => ({

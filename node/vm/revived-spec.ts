@@ -1,4 +1,4 @@
-/** The spec of a VM that comes back from a backup under a new id, when the VM itself is gone. */
+/** Builds the spec of a VM that comes back from a backup under a new id, when the VM itself is gone. */
 import type { VmId } from '../../protocols/ids.ts'
 import { metaDataOf } from './meta-data.ts'
 import { isSynchronous } from './protection.ts'
@@ -7,7 +7,7 @@ import { keptUuid } from './uuid.ts'
 import { clausesIn } from './clauses.ts'
 
 type Mesh = {
-  /** The MAC address that a card had without one in its spec. */
+  /** Returns the MAC address that a NIC had under the old VM id if its spec named none. */
   macOf(index: number): string
   /** Whether the guest had a seed of cloud-init. */
   readonly hadSeed: boolean
@@ -18,8 +18,9 @@ type Mesh = {
 }
 
 /**
- * The guest is the same machine: what came from the old id is written into the spec, so it keeps its MAC addresses, and cloud-init sees
- * no new instance. `dropped`: what it loses, because this mesh lacks what that names.
+ * Returns the spec for a VM from a backup. Values that derive from the old id are written into the spec, so the guest
+ * keeps its MAC addresses and cloud-init sees no new instance. `dropped` lists the settings that are lost because this
+ * mesh lacks what they name.
  */
 export function revivedSpec(
   vm: VmId,
@@ -58,7 +59,7 @@ export function revivedSpec(
     dependsOn,
     ...(mesh.hadSeed && { cloudInit: { userData: '', ...cloudInit, metaData: metaDataOf(vm, before) } }),
     ...(protect && {
-      // `vm set` refuses a spec with an rpo and no replica.
+      // The rpo is dropped with the last replica, because `vm set` refuses a spec with an rpo and no replica.
       protect: {
         ...rule,
         ...(backups.length > 0 && { backups }),

@@ -8,7 +8,7 @@ type Patch = Record<string, unknown>
 /** `protect` is the rule in force: the spec's, or else the site's. */
 type Shown = { readonly spec: VmSpec; readonly protect?: Protection | undefined }
 
-/** The `changes` of a `vm.set`. They hold only while the VM has this spec. */
+/** Returns the `changes` for a `vm.set` request. They are valid only while the VM has this spec. */
 export function specChangesFor({ protect: rule = {}, spec }: Shown, change: RuleChange): Patch {
   const { addBackup, changes = {}, failover, removeBackup, reset } = change
   const patch = withImpliedKeys(rule, changes)
@@ -34,7 +34,10 @@ export function specChangesFor({ protect: rule = {}, spec }: Shown, change: Rule
   return result
 }
 
-/** Also removes the keys that mean nothing once the replicas or the synchronous copy have ended. */
+/**
+ * Extends a patch of `protect` to remove the keys that mean nothing once the replicas or the synchronous copy have
+ * ended.
+ */
 export function withImpliedKeys(before: Protection, patch: Patch): Patch {
   const staysSynchronous =
     patch['rpo'] === undefined ? isSynchronous(before) : storedRpo(patch['rpo']) === '0'

@@ -1,9 +1,15 @@
-/** What only a guest of QEMU without devices of its host can do, and the reason that the others give. */
+/**
+ * Lists the operations that only a QEMU guest without host devices always supports, with the reason for which other
+ * guests refuse each.
+ */
 import { isOfProgram, type Run, sharesKernel } from './runtimes.ts'
 import type { VmSpec } from './spec.ts'
 import { foldersOf } from './container-folders.ts'
 
-/** `process`: a container on the host's kernel. `program`: the workload of a driver program. `devices`: a guest that has some. No text: it can. */
+/**
+ * The reason why an operation is refused for a container on the host's kernel (`process`), the workload of a driver
+ * program (`program`), or a guest with host devices (`devices`). Without a reason the operation is supported.
+ */
 type Limit = { readonly process?: string; readonly program?: string; readonly devices?: string }
 
 const LIMITS = {
@@ -37,7 +43,7 @@ const LIMITS = {
   },
 } as const satisfies Record<string, Limit>
 
-/** Undefined when its runtime can do that. */
+/** Returns why the VM does not support an operation, or undefined if it does. */
 export function limitOf(
   spec: Run & Partial<Pick<VmSpec, 'container' | 'devices' | 'sidecars'>>,
   what: keyof typeof LIMITS,

@@ -1,8 +1,9 @@
 /**
- * What runs a VM's spec: QEMU, runc, or a program of the operator. Needs no zod, so that the CLI may load it.
+ * Tells which runtime runs a VM: QEMU, runc, or a program of the operator. This file needs no zod, so that the CLI may
+ * load it.
  *
- * A container keeps its data in disks, as a VM does (docs/internals/decisions/0025-containers.md). Both isolations read them alike, with
- * unshifted owners:
+ * A container keeps its data in disks, as a VM does (docs/internals/decisions/0025-containers.md). Both kinds of
+ * isolation read the disks alike, with unshifted owners:
  *
  *   slot 0    its image, which is only read: EROFS, followed by the image's settings
  *   slot 1    its changes: ext4 with `files/` and `work/` of an overlay
@@ -20,19 +21,19 @@ export type Run = { readonly isolation?: string | undefined; readonly runtime?: 
 
 export const isContainer = ({ runtime }: Run): boolean => runtime === CONTAINER
 
-/** The name of its driver (node/drivers/drivers.ts). A container with `isolation: vm` is a guest of QEMU. */
+/** Returns the name of a VM's driver (node/drivers/drivers.ts). A container with `isolation: vm` is a guest of QEMU. */
 export const driverOf = ({ isolation, runtime = QEMU }: Run): string =>
   runtime === CONTAINER && isolation === 'vm' ? QEMU : runtime
 
 export const isSmallVm = (spec: Run): boolean => isContainer(spec) && driverOf(spec) === QEMU
 
-/** Whether the host's own kernel runs it, and mounts its disks. */
+/** Whether the host's own kernel runs the workload and mounts its disks. */
 export const sharesKernel = (spec: Run): boolean => driverOf(spec) === CONTAINER
 
-/** Whether a program of the operator runs it. Godwit has none of its disks. */
+/** Whether a driver program of the operator runs the workload. Godwit has none of such a workload's disks. */
 export const isOfProgram = ({ runtime = QEMU }: Run): boolean => runtime !== QEMU && runtime !== CONTAINER
 
-/** For lists. A VM has neither key. */
+/** Returns the keys `runtime` and `isolation` for a row of a list. An ordinary VM has neither key. */
 export const runOf = ({ isolation, runtime }: Run): { runtime?: string; isolation?: string } => ({
   ...(runtime && { runtime }),
   ...(isolation && { isolation }),
@@ -44,6 +45,9 @@ export const isImageOf = (
   disk: { readonly slot: number; readonly sidecar?: string | undefined },
 ): boolean => isContainer(spec) && (disk.slot === IMAGE_SLOT || disk.sidecar !== undefined)
 
-/** Whether a system container can rename the folders of its image. Up to layout 3 an older host may run it, which would not find them. */
+/**
+ * Whether a system container can rename the folders of its image. Up to layout 3 an older host may run the container,
+ * and would not find renamed folders.
+ */
 export const renamesFolders = ({ machine = 1 }: { readonly machine?: number | undefined }): boolean =>
   machine >= 4

@@ -1,13 +1,14 @@
 /**
- * Puts the values of secrets into user data. A scalar with a reference is written again in double quotes, so a value stays one value
- * whatever it holds. All else stays to the byte: YAML that is read and written again may mean something else, such as `permissions: 0644`.
+ * Puts the values of secrets into user data. A scalar with a reference is written again in double quotes, so a value
+ * stays one value whatever it holds. Everything else stays byte for byte, because YAML that is read and written again
+ * may mean something else, such as `permissions: 0644`.
  */
 import { parseDocument, visit } from 'yaml'
 import type { SecretValues } from './envelope.ts'
 import { replaceSecrets } from './sealed-user-data.ts'
 import { isEnvFile, filledLines } from './env-file.ts'
 
-/** No reason quotes a value. */
+/** Returns the user data with its secrets filled in, or an error message that quotes no value. */
 export function fillSecrets(written: string, values: SecretValues): { text: string } | { why: string } {
   const missing = new Set<string>()
   const filled = (isEnvFile(written) ? filledLines : filledScalars)(written, (text) =>
@@ -43,7 +44,7 @@ function filledScalars(written: string, fill: (text: string) => string): { text:
     Scalar(_, { range, source: scalar = '' }) {
       const filled = fill(scalar)
       if (filled === scalar || !range) return
-      // A block includes the end of its last line.
+      // The range of a block scalar includes its last line break, which has to be put back.
       text += source.slice(from, range[0]) + quoted(filled) + (source[range[1] - 1] === '\n' ? '\n' : '')
       from = range[1]
     },
@@ -51,7 +52,10 @@ function filledScalars(written: string, fill: (text: string) => string): { text:
   return { text: text + source.slice(from) }
 }
 
-/** JSON leaves characters as they are that YAML 1.1 forbids, or takes for the end of a line. */
+/**
+ * Quotes a value for YAML 1.1. Beyond JSON's escapes, it escapes the characters that YAML 1.1 forbids or reads as line
+ * breaks.
+ */
 export const quoted = (value: string): string =>
   JSON.stringify(value).replaceAll(
     /[\u007F-\u009F\u2028\u2029\uFEFF\uFFFE\uFFFF]/g,

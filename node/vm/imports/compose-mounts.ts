@@ -1,14 +1,17 @@
-/** What a Compose service mounts, from all the keys that mount something. compose-storage.ts decides what becomes of it. */
+/**
+ * Collects the mounts of a Compose service from all keys that mount something. compose-storage.ts decides how each
+ * mount is imported.
+ */
 import type { Project } from './compose-service.ts'
 import type { Value } from './compose-value.ts'
 
 export type Mounted = {
-  /** Of its service. */
+  /** The key of the mount's service in the Compose file. */
   readonly key: string
   readonly item: Value
-  /** `text`: `source` is the content of a file. */
+  /** The kind of mount. With `text`, `source` is the content of a file. */
   readonly type: 'bind' | 'text' | 'tmpfs' | 'volume'
-  /** A path as it was written, or the name of a volume: empty for one without a name. */
+  /** A path as it was written, or the name of a volume. It is empty for an anonymous volume. */
   readonly source: string
   readonly target: string
   readonly isReadOnly: boolean
@@ -17,7 +20,10 @@ export type Mounted = {
   readonly isSecret?: boolean
 }
 
-/** @param asVariables The secrets that the service gets as variables instead. */
+/**
+ * Returns the mounts that a service declares itself.
+ * @param asVariables The secrets that the service gets as variables instead of files.
+ */
 export function mountedBy(
   project: Project,
   key: string,
@@ -44,7 +50,10 @@ export function mountedBy(
   ].map((mount) => ({ ...mount, target: mount.target.replaceAll(/\/+/g, '/').replace(/(?<=.)\/$/, '') }))
 }
 
-/** With those of `volumes_from`. A service's own mount at a path wins, and the later of two. */
+/**
+ * Returns a service's mounts, including those from `volumes_from`. At the same path the service's own mount wins, and
+ * otherwise the later mount.
+ */
 export function withInherited(
   { leave }: Project,
   key: string,

@@ -1,18 +1,24 @@
 /**
- * Every viewer reads a spec. So a password in a service's command or check is replaced by a variable of its user data (compose.ts).
- * Texts carry a mark in its place until they are written: a command has `$(NAME)`, and a line for a shell `$NAME`.
+ * Replaces a password in a service's command or check by a variable of its user data (compose.ts), because every viewer
+ * can read a spec.
+ *
+ * A text first gets a marker in place of the password. In the output the marker becomes `$(NAME)` in a command, and
+ * `$NAME` in a line for a shell.
  */
 export const SECRET_NAME = /pass|pwd|secret|token|key|credential/i
-/** As in `--requirepass WORD` and `--password=WORD`. */
+/** Matches a flag that takes a password, as in `--requirepass WORD` and `--password=WORD`. */
 const SECRET_FLAG = /^(--?[\w-]*(?:pass|password|passwd|secret|token))(?:=(.+))?$/i
-/** A shorter value is likely a number or a switch, and would match by chance. */
+/**
+ * The shortest value that counts as a password. A shorter value is likely a number or a switch, and would match by
+ * chance.
+ */
 const LENGTH_MIN = 4
 const MARK = /\0(\w+)\0/g
 
 export class Passwords {
-  /** By name: those that a text has had. */
+  /** The passwords that were replaced in some text, by variable name. */
   readonly used = new Map<string, string>()
-  /** Names by value. */
+  /** The variable name for each known password. */
   readonly #known = new Map<string, string>()
 
   readonly #variables: () => Iterable<readonly [string, string | undefined]>
@@ -20,8 +26,8 @@ export class Passwords {
   readonly #harmless: readonly string[]
 
   /**
-   * @param variables Of all services, and those that the file has named so far.
-   * @param own Those of this service, which keep their values.
+   * @param variables The variables of all services, and the variables that the file has named so far.
+   * @param own The variables of this service, which keep their values.
    * @param harmless Words that are public anyway, such as the name of the image.
    */
   constructor(
@@ -39,7 +45,7 @@ export class Passwords {
     return this.#known.keys().some((value) => patternOf(value).test(text))
   }
 
-  /** Of one command. */
+  /** Returns the words of one command, with each password replaced by a marker. */
   marked(words: readonly string[]): string[] {
     this.#learn()
     const all = words.flatMap((word) =>
@@ -76,7 +82,7 @@ export class Passwords {
   }
 }
 
-/** Not inside a longer word, unless it follows a short flag as in `-pWORD`. */
+/** Returns a pattern for a password. It does not match inside a longer word, except after a short flag as in `-pWORD`. */
 const patternOf = (value: string): RegExp =>
   new RegExp(
     `(?:(?<![\\w\\0])|(?<=(?:^|\\s)-\\w))${value.replaceAll(/\W/gu, (char) => `\\u{${char.codePointAt(0)?.toString(16)}}`)}(?![\\w\\0])`,
@@ -85,7 +91,10 @@ const patternOf = (value: string): RegExp =>
 
 export const forCommand = (word: string): string => word.replaceAll(MARK, '$$($1)')
 
-/** Within single quotes a shell replaces nothing. */
+/**
+ * Turns the markers in a shell line into variables. Single quotes are closed around a variable, because a shell expands
+ * nothing inside them.
+ */
 export const forShell = (line: string): string =>
   line.replaceAll(/\\.|'[^']*'|"(?:\\.|[^"\\])*"|\0\w+\0/gs, (part) =>
     part.replaceAll(MARK, part[0] === "'" ? `'"$$$1"'` : part[0] === '"' ? '$${$1}' : '"$$$1"'),

@@ -1,4 +1,4 @@
-/** The parts of a container's spec, each from the keys of a Compose service (compose.ts). */
+/** Builds the parts of a container's spec from the keys of a Compose service (compose.ts). */
 import { FORWARDS_MAX } from '../../../protocols/limits.ts'
 import { variablesIn } from '../env-file.ts'
 import { HEALTH_SETTINGS, isAllowed } from '../health.ts'
@@ -8,21 +8,24 @@ import type { Value } from './compose-value.ts'
 import { bytesIn, type Keys, mibOf, nameFor, numberIn } from './foreign-vm.ts'
 import { shellLine } from '../shell-words.ts'
 
-/** `name`: inside the folder, or empty. */
+/** A mounted text file. `name` is its path inside the mounted folder, or empty if the file itself is mounted. */
 export type TextFile = { readonly name: string; readonly text: string; readonly isProgram?: boolean }
 
 export type Project = {
   readonly name: string
-  /** Absent with a single service. */
+  /** The name of the project's network. A project with a single service has none. */
   readonly network: string | undefined
   readonly root: Value
   readonly variables: Variables
-  /** Paths are relative to the Compose file. */
+  /** Access to local files, with paths relative to the Compose file. */
   readonly files: {
     absolute(path: string): string
     kindOf(path: string): 'file' | 'folder' | undefined
     read(path: string): string
-    /** Of a file or a folder. Undefined unless all are text that every user may read, and together this small. */
+    /**
+     * Reads a file, or all files of a folder. Returns undefined unless they are all world-readable text, and together
+     * fit in `bytesMax`.
+     */
     textsAt(path: string, bytesMax: number): TextFile[] | undefined
   }
   /** Absolute paths of folders that stay on the host. */
@@ -61,7 +64,7 @@ export function limitsOf({ leave }: Project, service: Value): { cpus: number; me
 
 const URL_WITH_LOGIN = /:\/\/[^/@:]*:[^/@]*@/
 
-/** `ofFiles`: the names that an env file has. */
+/** The environment of a service. `ofFiles` lists the variables that an env file sets. */
 export type Environment = {
   readonly all: Map<string, string | undefined>
   readonly ofFiles: ReadonlySet<string>
@@ -97,7 +100,10 @@ export function variablesOf(project: Project, service: Value): Environment {
   return { all, ofFiles, secrets: secretsOf(project, service, all) }
 }
 
-/** Every peer may read `env`. So what looks secret, and what is in an env file, goes into the user data. */
+/**
+ * Splits a service's variables between `env` and the user data. Every peer may read `env`, so variables that look
+ * secret or come from an env file go into the user data.
+ */
 export function environmentOf(
   project: Project,
   service: Value,
@@ -123,7 +129,10 @@ export function environmentOf(
   return { env: env.length > 0 ? Object.fromEntries(env) : undefined, userData }
 }
 
-/** By a convention of images, a program that takes NAME_FILE also takes NAME. */
+/**
+ * Returns the secrets that a service can get as variables instead of files. By a convention of images, a program that
+ * takes NAME_FILE also takes NAME.
+ */
 function secretsOf(
   { root }: Project,
   service: Value,
@@ -138,7 +147,8 @@ function secretsOf(
       const [file, variable] = ['file', 'environment'].map((key) =>
         root.at('secrets').member(name).at(key).text(),
       )
-      // `file` would keep the end of the line, which a variable cannot hold.
+      // The secret is read with `cat`, because a `file` source would keep the final line break, which a variable cannot
+      // hold.
       const source = file ? { exec: ['cat', '--', file] } : { env: variable }
       const users = [...env].filter(
         ([key, value]) =>
@@ -154,7 +164,10 @@ function secretsOf(
     })
 }
 
-/** A network publishes a port at every address. So one that is bound to an address is forwarded to a second card. */
+/**
+ * Returns the NICs for the services of one VM. A network publishes a port at every address, so a port that is bound to
+ * one address is forwarded to a second NIC instead.
+ */
 export function cardsOf({ after, leave, network }: Project, vm: string, services: readonly Value[]): Keys[] {
   if (services.every((service) => service.at('network_mode').text() === 'none')) return []
   const forwards = new Set<string>()
@@ -171,7 +184,7 @@ export function cardsOf({ after, leave, network }: Project, vm: string, services
       if (network && address === '')
         after.push(`godwit network publish ${network} ${vm}:${target} --port ${port}`)
       else forwards.add(`${address && `${address}:`}${port}:${target}`)
-    // All ports are open on the network.
+    // All ports are open on the network, so `expose` serves only to find port conflicts.
     const exposed = service
       .at('expose')
       .texts()
@@ -214,7 +227,7 @@ function portsIn(item: Value, leave: Project['leave']): { address: string; port:
   }))
 }
 
-/** With the defaults of Docker, which also restarts no container for its health. */
+/** Converts a `healthcheck`, using Docker's defaults. As in Docker, an unhealthy container is not restarted. */
 export function healthOf(
   { leave }: Project,
   key: string,
@@ -229,10 +242,10 @@ export function healthOf(
     const [text, { longest }] = [`${value.as(secondsIn) || otherwise}s`, HEALTH_SETTINGS[setting]]
     return isAllowed(setting, text) ? text : (leave(value, `it is cut to ${longest}`) ?? longest)
   }
-  // The name of a service answers only once its check has passed.
+  // A service's name resolves only once its check has passed, so the check uses 127.0.0.1 instead of that name.
   const marked = passwords.marked(words)
   const written = form === 'CMD' ? shellLine(...marked) : marked.join(' ')
-  // Only a shell puts a password in.
+  // A check with a password runs in a shell, because only a shell expands the password's variable.
   const line = (
     form === 'CMD' && forShell(written) === written ? `exec:${written}` : forShell(written)
   ).replaceAll(/(?<=:\/\/|\s-h |--host[ =])[\w.-]+/g, (host) => (host === key ? '127.0.0.1' : host))

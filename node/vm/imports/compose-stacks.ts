@@ -1,4 +1,7 @@
-/** Compose services that share a volume or an address become one VM: a first container, and its sidecars (container-members.ts). */
+/**
+ * Compose services that share a volume or an address become one VM: a main container and its sidecars
+ * (container-members.ts).
+ */
 import { CHECKS_MAX } from '../../../protocols/limits.ts'
 import type { Project } from './compose-service.ts'
 import type { Volume } from './compose-storage.ts'
@@ -6,7 +9,7 @@ import type { Value } from './compose-value.ts'
 import { type Keys, nameFor } from './foreign-vm.ts'
 
 export type Service = readonly [key: string, value: Value]
-/** The first is the VM's own container. */
+/** The services of one VM. The first is the main container, and the others are sidecars. */
 export type Stack = readonly [Service, ...Service[]]
 
 export function stacksOf(
@@ -28,7 +31,8 @@ export function stacksOf(
   const jobs = services.flatMap(([, service]) =>
     dependenciesOf(service).flatMap(({ condition, key }) => (condition?.text() === AFTER_ITS_END ? key : [])),
   )
-  // The VM shuts down when its first container ends well. Earlier versions gave a volume to its first writer, which so keeps it.
+  // A one-shot job ranks last, because the VM shuts down when its main container exits successfully. The first writer
+  // of a volume ranks first, so that it keeps a volume that an earlier version has given it.
   const rank = ([key]: Service): number =>
     2 * Number(jobs.includes(key)) + Number(!volumes.some(({ mounts }) => mounts[0]?.key === key))
   return groups.map((group) => {
@@ -41,11 +45,11 @@ export function stacksOf(
   })
 }
 
-/** The service whose address it has. */
+/** Returns the service whose network address this service shares through `network_mode: service:NAME`. */
 const addressOf = (service: Value): [string] | undefined =>
   /^service:(.+)/.exec(service.at('network_mode').text() ?? '')?.slice(1) as [string] | undefined
 
-/** Undefined for the first. */
+/** Returns the sidecar name of a service, or undefined for the main container. */
 export const sidecarIn = ([[first]]: Stack, key: string): string | undefined =>
   key === first ? undefined : nameFor(nameFor(key).slice(0, 32))
 
@@ -73,7 +77,7 @@ export function disksOf({ volumeSize }: Project, stack: Stack, volumes: readonly
     })
 }
 
-/** A VM has one `health`, so the first check gives the times for all. */
+/** Merges the health checks of a VM's services. A VM has one `health`, so the first check sets the timing for all. */
 export function healthOfAll(
   { leave }: Project,
   stack: Stack,
@@ -107,7 +111,10 @@ function dependenciesOf(
   }))
 }
 
-/** For each stack, those that start before it. Joining services can close a circle, which is then cut. */
+/**
+ * Returns for each stack the stacks that start before it. Joining services into stacks can create a dependency cycle,
+ * which is then cut.
+ */
 export function orderOf({ leave }: Project, stacks: readonly Stack[]): Map<Stack, Set<Stack>> {
   const needs = new Map(stacks.map((stack) => [stack, new Set<Stack>()]))
   const reaches = (from: Stack, to: Stack): boolean => {

@@ -1,11 +1,11 @@
 /**
- * What becomes of the mounts of a Compose file:
+ * Decides what the mounts of a Compose file become:
  *
  *   a volume, or a folder of the host         a volume. Services that mount the same one, or a part of it, still share it
  *   a file, or a small read-only folder       text in the spec. What is large, binary or private is copied in later
  *   a read-only folder with an absolute path  stays a folder of the host, as does one that --host-folder names
  *
- * Invariant: each mount is kept, or left behind with what follows from that.
+ * Invariant: each mount is kept, or reported as left behind together with the consequence.
  */
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { Mounted } from './compose-mounts.ts'
@@ -13,14 +13,14 @@ import type { Project, TextFile } from './compose-service.ts'
 import { type Keys, nameFor } from './foreign-vm.ts'
 import { takesNoMount } from '../container-spec.ts'
 
-/** All files of one spec. Its other keys need the rest. */
+/** The most bytes of all inline files in one spec. The spec's other keys need the rest. */
 export const TEXT_BYTES_MAX = SPEC_BYTES_MAX / 2
 
 export type Volume = { readonly name: string; readonly isSeeded: boolean; readonly mounts: Mounted[] }
-/** Of what `mount` showed, by `vm cp`. */
+/** A local file or folder that `vm cp` has to copy to the target of `mount`. */
 export type Copy = { readonly mount: Mounted; readonly from: string; readonly isFolder: boolean }
 
-/** What a container cannot have of its host, and what follows. */
+/** The host paths that a container cannot mount, each with the consequence for the container. */
 const OF_THE_HOST: readonly (readonly [source: RegExp, consequence: string])[] = [
   [/(docker|podman|containerd)\.sock$/, 'there is no Docker to ask, so it sees and starts no containers'],
   [/^\/etc\/(localtime|timezone)$/, 'its clock shows UTC, unless `environment` has TZ'],
@@ -30,17 +30,17 @@ const OF_THE_HOST: readonly (readonly [source: RegExp, consequence: string])[] =
   ],
 ]
 
-/** Every peer may read a spec. */
+/** Matches text that seems to hold a secret. Such a file stays out of the spec, which every peer may read. */
 const LOOKS_PRIVATE =
   /PRIVATE KEY|:\/\/[^\s/@:]*:[^\s/@]*@|(requirepass|passw(or)?d|secret|token|[_-]pass|api[_-]?key)["']?[ \t]*(=>?|:|\s["']|(?<=requirepass) )\s*\S/i
 
 export class Storage {
   readonly volumes = new Map<string, Volume>()
   readonly copies: Copy[] = []
-  /** Paths by name. */
+  /** The paths of the host folders that are mounted, by folder name. */
   readonly hostFolders = new Map<string, string>()
   readonly #project: Project
-  /** Those that are no volume. */
+  /** The mounts that do not become volumes. */
   readonly #others: (Mounted & { readonly keys?: Keys })[] = []
 
   constructor(project: Project, all: readonly Mounted[]) {
@@ -49,14 +49,17 @@ export class Storage {
     const folders = kept.filter(
       (mount) => mount.type === 'bind' && (this.#isNamed(mount) || this.#isFolder(mount)),
     )
-    // The first writer names a volume.
+    // Writable mounts come first, because a volume is named after its first writer.
     for (const mount of kept.toSorted((a, b) => Number(a.isReadOnly) - Number(b.isReadOnly)))
       if (mount.type === 'volume') this.#addVolume(mount)
       else if (folders.includes(mount)) this.#addFolder(mount, folders)
       else this.#addFile(mount, kept)
   }
 
-  /** `container.mounts` of a service. @param room What is left of TEXT_BYTES_MAX in its spec. */
+  /**
+   * Returns `container.mounts` for a service.
+   * @param room The part of TEXT_BYTES_MAX that is left in the service's spec.
+   */
   mountsOf(key: string, room: { bytes: number }, hasPassword: (text: string) => boolean): Keys[] {
     return this.#others
       .filter((mount) => mount.key === key)
@@ -79,7 +82,7 @@ export class Storage {
             this.#copy({ ...mount, target }, name === '' ? source : `${source}/${name}`)
           return { path: target, text: travels ? text : '', executable: isProgram || undefined, readOnly }
         })
-        // It hides what the image has there.
+        // A folder gets a tmpfs beneath its files, to hide what the image has at that path.
         return isFolder ? [{ path, tmpfs: true }, ...mounts] : mounts
       })
   }
@@ -99,7 +102,10 @@ export class Storage {
     return false
   }
 
-  /** Docker makes a folder for what is missing, but the import may run on another machine than the services did. */
+  /**
+   * Whether the source of a bind mount is a folder. A missing source is judged by its name: Docker would create a
+   * folder, but the import may run on another machine than the services did.
+   */
   #isFolder({ item, source, target }: Mounted): boolean {
     const kind = this.#project.files.kindOf(source)
     if (kind !== undefined) return kind === 'folder'
@@ -118,7 +124,8 @@ export class Storage {
     const declared = source === '' ? undefined : root.at('volumes').member(source)
     const isExternal = declared?.at('external').kind === 'text' && declared.at('external').isOn()
     const own = declared?.at('name').text() ?? (isExternal ? source : undefined)
-    // The key of the item names the service that has declared it, also for `volumes_from`.
+    // An anonymous volume is named after the service that declared it. The item's key has that service, also for
+    // `volumes_from`.
     const volume = own ?? `${name}-${declared ? source : `${item.key.split('.')[1]}-${target}`}`
     if (this.#mount(nameFor(volume), !isUnseeded, mount) && declared)
       leave(

@@ -1,17 +1,23 @@
-/** The small languages within a Compose file: variables, env files, command lines and durations. */
+/** Parses the small languages within a Compose file: variables, env files, command lines and durations. */
 import { durationMs } from '../../base/duration.ts'
 import { MIB, refuse } from './foreign-vm.ts'
 import { wordsOf } from '../shell-words.ts'
 
-/** `unset` collects the names that were used without a value or a default. */
+/** The variables for interpolation. `unset` collects the names that were used without a value or a default. */
 export type Variables = { readonly get: (name: string) => string | undefined; readonly unset: Set<string> }
 
-/** Of defaults within defaults. */
+/** The deepest nesting of defaults, as in `${A:-${B:-text}}`. */
 const DEPTH_MAX = 16
-/** More than a spec holds. Each line of an env file can double the one before. */
+/**
+ * The longest value after interpolation, which is more than a spec holds. A limit is needed because each line of an env
+ * file can double the previous value.
+ */
 const LENGTH_MAX = MIB / 16
 
-/** `$NAME`, `${NAME}`, `$$`, and `${NAME:-text}` with `-`, `+` or `?`. With the colon an empty variable counts as unset. */
+/**
+ * Expands `$NAME`, `${NAME}`, `$$`, and `${NAME:-text}` with `-`, `+` or `?`. With the colon an empty variable counts
+ * as unset.
+ */
 export function interpolate(text: string, variables: Variables, depth = 0): string {
   const pattern = /\$(?:\$|([a-z_]\w*)|\{(?:([a-z_]\w*)(\}|:?[-+?]))?)/gi
   let [result, from] = ['', 0]
@@ -45,7 +51,10 @@ function endOfBraces(text: string, start: number): number {
 
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', $: '$$' }
 
-/** A value in single quotes is taken as it is. Others may use variables, also those of earlier lines. */
+/**
+ * Parses a Compose env file. A value in single quotes is literal. Other values may use variables, including those of
+ * earlier lines.
+ */
 export function readEnvFile(written: string, file: string, outer: Variables): Map<string, string> {
   const text = `${written.replaceAll(/\r\n?/g, '\n')}\n`
   const line =
@@ -68,7 +77,7 @@ export function readEnvFile(written: string, file: string, outer: Variables): Ma
 
 export const wordsIn = (line: string): string[] => wordsOf(line) ?? refuse('a quote has no end')
 
-/** Of `1m30s`, rounded up. */
+/** Returns a duration such as `1m30s` in seconds, rounded up. */
 export function secondsIn(text: string): number {
   const ms = text === '' || text === '0' ? 0 : durationMs(text)
   return Number.isFinite(ms) ? Math.ceil(ms / 1_000) : refuse('write a duration such as 1m30s')

@@ -29,7 +29,7 @@ export class Value {
     return Array.isArray(this.#raw) ? 'list' : isMap(this.#raw) ? 'map' : 'text'
   }
 
-  /** `deploy.resources` */
+  /** Returns the value at a dotted path such as `deploy.resources`. */
   at(path: string): Value {
     return path.split('.').reduce((value: Value, key) => value.member(key), this)
   }
@@ -39,12 +39,12 @@ export class Value {
     return this.#child(key)
   }
 
-  /** Of a map. */
+  /** Returns the keys and values of a map. */
   entries(): [string, Value][] {
     return Object.keys(this.#raw ?? {}).map((key) => [key, this.member(key)])
   }
 
-  /** A single value is a list of one. */
+  /** Returns the items of a list. A single value counts as a list with one item. */
   items(): Value[] {
     if (Array.isArray(this.#raw)) return this.#raw.map((_, at) => this.#child(at))
     return this.kind === 'absent' ? [] : [this]
@@ -62,7 +62,10 @@ export class Value {
     return /^(true|yes|on|y)$/i.test(this.text() ?? '')
   }
 
-  /** A refusal of `read` gets the line of this value. */
+  /**
+   * Parses the interpolated text with `read`. If `read` refuses the text, the error names this value's line in the
+   * file.
+   */
   as<T>(read: (text: string) => T): T | undefined {
     if (this.kind === 'absent') return undefined
     if (this.kind !== 'text') this.fail(`must be text, not a ${this.kind}`)
@@ -83,7 +86,10 @@ export class Value {
     throw new GodwitError(this.#scene.document.failure({ path: this.#path, why }))
   }
 
-  /** Keys beside those that were read. One that begins with x- only holds anchors. */
+  /**
+   * Returns the paths of the keys that were not read although a sibling key was. Keys that begin with x- are skipped,
+   * because they only hold anchors.
+   */
   unread(): string[] {
     if (this.#read.size === 0) return []
     return Object.keys(this.#raw ?? {}).flatMap(
@@ -101,7 +107,7 @@ export class Value {
   }
 }
 
-/** `<<`: own keys win, then those of the earlier map. */
+/** Resolves the YAML merge key `<<`. The map's own keys win, and then the keys of the earlier merged map. */
 function merged(raw: unknown): unknown {
   if (!isMap(raw) || !('<<' in raw)) return raw
   const { '<<': others, ...own } = raw
@@ -110,7 +116,10 @@ function merged(raw: unknown): unknown {
   )
 }
 
-/** The document answers by putting in their text, so that the version 1.10 does not become 1.1. */
+/**
+ * A schema that demands a string in place of every number. The document then substitutes each number's source text, so
+ * that the version 1.10 does not become 1.1.
+ */
 const numbersAsTyped = z.unknown().superRefine((whole, context) => {
   const visit = (input: unknown, path: PropertyKey[]): void => {
     if (typeof input === 'number') context.addIssue({ code: 'invalid_type', expected: 'string', input, path })

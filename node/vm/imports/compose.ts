@@ -1,6 +1,7 @@
 /**
- * Translates a Compose file into documents for `apply`. Each service becomes the container PROJECT-SERVICE, or a sidecar of one
- * (compose-stacks.ts). Several share one network, on which each carries its own name as a service.
+ * Translates a Compose file into documents for `apply`. Each service becomes the container PROJECT-SERVICE, or a
+ * sidecar of one (compose-stacks.ts). If there are several services, they share one network, on which each is found
+ * under its service name.
  */
 import { crc32 } from 'node:zlib'
 import type { YamlDocument } from '../../base/config/yaml.ts'
@@ -39,7 +40,7 @@ import { Storage, TEXT_BYTES_MAX } from './compose-storage.ts'
 import { spellingsOf } from '../service-names.ts'
 
 export type ComposeTerms = Pick<Project, 'files' | 'hostFolders' | 'variables' | 'volumeSize'> & {
-  /** Of the project, before that in the file. */
+  /** The name of the project, which overrides the name in the file. */
   readonly name?: string | undefined
   /** The name of the file's folder. */
   readonly folder: string
@@ -51,13 +52,13 @@ export type Composed = {
   /** Commands to type before `apply`, and after it. */
   readonly before: readonly string[]
   readonly after: readonly string[]
-  /** Files have to be copied in before the first start: `apply --no-start`. */
+  /** Whether files have to be copied in before the first start, which needs `apply --no-start`. */
   readonly startsLater: boolean
   readonly documents: readonly Keys[]
   readonly leftBehind: readonly LeftBehind[]
 }
 
-/** A /22 has addresses for these in a few sites. */
+/** The most active services in one file. A /22 subnet has addresses for that many in a few sites. */
 const SERVICES_MAX = 256
 const RESOLVE = 'is not followed; this resolves it: docker compose config | godwit import -'
 const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
@@ -123,7 +124,7 @@ export function translateCompose(document: YamlDocument, terms: ComposeTerms): C
   }
 }
 
-/** What the services of a file have in common. `images`: by the command that imports them. */
+/** The state that all services of a file share. The keys of `images` are the commands that import the images. */
 type Whole = {
   readonly project: Project
   readonly storage: Storage
@@ -170,7 +171,7 @@ function specOf(whole: Whole, stack: Stack, needs: readonly Stack[]): Keys {
       sidecars.length > 0
         ? Object.fromEntries(sidecars.map(({ keys, sidecar }) => [sidecar, keys]))
         : undefined,
-    // Sidecars come last, so that a further one moves no volume to another slot.
+    // Sidecars come last, so that adding a sidecar moves no volume to another slot.
     disks: [
       { image: first?.image },
       ...disksOf(project, stack, [...storage.volumes.values()]),
@@ -222,7 +223,10 @@ function memberOf(whole: Whole, [key, service]: Service, room: { bytes: number }
   return { ...limits, image: image.name, keys, health, userData, secrets: own.secrets }
 }
 
-/** The `vm cp` commands. Folders are copied with their owners. A single file goes to the container's user, so that it can read it. */
+/**
+ * Returns the `vm cp` commands that fill the mounts. Folders are copied with their owners. A single file is given to
+ * the container's user, so that the container can read it.
+ */
 function copiesOf({ project, storage }: Whole, stacks: readonly Stack[]): string[] {
   return storage.copies.map(({ from, isFolder, mount: { key, target } }) => {
     const stack = stacks.find((each) => each.some(([name]) => name === key)) as Stack
@@ -239,7 +243,10 @@ function copiesOf({ project, storage }: Whole, stacks: readonly Stack[]): string
   })
 }
 
-/** The same at each import, and seldom that of another project. */
+/**
+ * Derives a subnet from the project's name, so it is the same at each import and seldom collides with another
+ * project's.
+ */
 const subnetFor = (name: string): string =>
   `10.${128 + ((crc32(name) >>> 6) % 64)}.${4 * (crc32(name) % 64)}.0/22`
 
@@ -257,7 +264,7 @@ function activeServices(all: Value, { variables }: ComposeTerms, leave: Project[
     : all.fail(`must have 1 to ${SERVICES_MAX} active services`)
 }
 
-/** The command that imports its image under a name. */
+/** Returns a function that builds the command to import a service's image under a given name. */
 function sourceOf({ name }: Project, key: string, service: Value): (image: string) => string {
   const [reference, platform] = [service.at('image').text(), service.at('platform').text()]
   const command = (image: string, from: string): string =>
@@ -268,7 +275,10 @@ function sourceOf({ name }: Project, key: string, service: Value): (image: strin
     `docker compose -p ${name} build ${shellLine(key)} && docker save ${shellLine(reference ?? `${name}-${key}`)} | ${command(image, '-')}`
 }
 
-/** A network's names answer with `_` in place of `-` too. */
+/**
+ * Returns the names of a service on its network. Those names also resolve with `_` in place of `-`, so that difference
+ * is not reported.
+ */
 function aliasesOf({ leave }: Project, [key, service]: Service): string[] {
   const networks = service.at('networks')
   const aliases =

@@ -1,7 +1,9 @@
 /**
- * A VM of another program in the terms of this one, and the spec that it gets. Each format has a translator beside this file.
+ * Describes a VM of another program in Godwit's terms, and builds its spec. Each format has a translator beside this
+ * file.
  *
- * Invariant: a setting that a guest may depend on is carried over, or is listed as left behind. The list quotes no value that may be secret.
+ * Invariant: a setting that a guest may depend on is carried over, or is listed as left behind. The list quotes no
+ * value that may be secret.
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
@@ -13,33 +15,36 @@ import type { NewSpec } from '../spec.ts'
 
 export const MIB = 1024 ** 2
 
-/** `key` is as the source has it. */
+/** A setting that is not imported. `key` is its name in the source. */
 export type LeftBehind = { readonly key: string; readonly why: string }
 
-/** Keys of a spec or of a card, which its schema has yet to check. */
+/** The keys of a spec or a NIC before the schema has checked them. */
 export type Keys = Record<string, unknown>
 
-/** `file` is the source's name for it: a path, or a device of a backup. */
+/** A file that the source refers to. `file` is a path, or the name of a device in a backup. */
 export type NamedFile = { readonly key: string; readonly file: string }
 
 export type ForeignDisk = {
   readonly key: string
-  /** Absent for a blank disk. */
+  /** The source's name for the disk's content. A blank disk has none. */
   readonly file?: string | undefined
-  /** Absent when only the content tells. A guest may have written the header of any format to a raw disk. */
+  /**
+   * The format that the source states, or undefined if it must be detected. Detection can be fooled, because a guest
+   * may write the header of any format to a raw disk.
+   */
   readonly format?: ImageFormat | undefined
   readonly bytes?: number | undefined
   readonly bus?: (typeof BUSES)[number] | undefined
   readonly isDisc?: boolean
-  /** The lowest boots first. */
+  /** The disk's position in the boot order. The lowest number boots first. */
   readonly boot?: number | undefined
 }
 
 export type ForeignCard = {
   readonly key: string
-  /** The name of its bridge or network. */
+  /** The name of the NIC's bridge or network in the source. */
   readonly link: string
-  /** Absent when no kind of card stands for that link. */
+  /** The kind of NIC that corresponds to `link`, or undefined if none does. */
   readonly kind: 'bridge' | 'user' | undefined
   readonly vlan?: number | undefined
   readonly trunks?: string | undefined
@@ -50,7 +55,7 @@ export type ForeignCard = {
 export class ForeignVm {
   name = ''
   keys: Keys = {}
-  /** In the order in which the guest numbers them. */
+  /** The disks, in the order in which the guest numbers them. */
   disks: ForeignDisk[] = []
   readonly cards: ForeignCard[] = []
   readonly state: { uefi?: NamedFile; tpm?: NamedFile } = {}
@@ -60,7 +65,11 @@ export class ForeignVm {
     this.left.push({ key, why })
   }
 
-  /** Nearly every system has a driver for SATA. @param bus One of BUSES, or the name of another controller. */
+  /**
+   * Returns the bus for a disk. An unsupported controller becomes SATA, for which nearly every system has a driver, or
+   * SCSI on arm64.
+   * @param bus One of BUSES, or the name of another controller.
+   */
   busFor(key: string, bus: string): ForeignDisk['bus'] {
     const usual = this.keys['arch'] === 'arm64' ? 'scsi' : 'sata'
     if (bus === 'virtio' || bus === 'scsi' || bus === usual) return bus
@@ -81,12 +90,12 @@ export const HOST_DEVICE = 'a device of the old host: name it on the new one, th
 export const OWN_CPU = 'it gets the CPU level of the site; godwit vm set --cpu-model gives it another'
 export const DISCONNECTED = 'the card was disconnected, and is left out'
 
-/** The caller puts in the name of the file. */
+/** Throws IMAGE_INVALID with an empty path. The code that catches it fills in the name of the file. */
 export function refuse(why: string): never {
   throw new GodwitError({ code: 'IMAGE_INVALID', path: '', why })
 }
 
-/** The nearest valid name; empty if there is none. */
+/** Returns the valid name that is closest to the text, or an empty string if there is none. */
 export const nameFor = (text: string): string =>
   text
     .normalize('NFKD')
@@ -101,7 +110,7 @@ export function numberIn(key: string, text: string | undefined): number | undefi
   return /^\d{1,18}(\.\d+)?$/.test(text.trim()) ? Number(text) : refuse(`${key} is not a number`)
 }
 
-/** `32G`, `512m`, `1.5GB`: powers of 1024, as Proxmox and Docker mean them. */
+/** Parses a size such as `32G`, `512m` or `1.5GB`. The units are powers of 1024, as in Proxmox and Docker. */
 export function bytesIn(key: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined
   const [, count, unit = ' '] =
@@ -119,18 +128,18 @@ export function archIn(name = 'x86_64'): 'arm64' | undefined {
 }
 
 export type Choices = {
-  /** Replace those of the source. */
+  /** The spec keys that override the values from the source. */
   readonly keys: Keys
-  /** The card for `LINK` or `LINK.VLAN`. One of kind `none` is left out. */
+  /** The NIC settings for each `LINK` or `LINK.VLAN` of the source. A NIC of kind `none` is left out. */
   readonly links: ReadonlyMap<string, Keys>
   readonly takenImages: ReadonlySet<string>
 }
 
 export type Translated = {
   readonly spec: NewSpec
-  /** Without defaults, for people. */
+  /** The spec without defaults, as it is shown to the operator. */
   readonly written: Keys
-  /** In the order of the spec. */
+  /** The disks with the names of their images, in the order of the spec. */
   readonly disks: readonly (ForeignDisk & { readonly image: string | undefined })[]
   readonly left: readonly LeftBehind[]
 }
@@ -145,7 +154,7 @@ export function specFor(vm: ForeignVm, { keys, links, takenImages }: Choices): T
     .map((disk, slot) => ({ ...disk, slot, image: disk.file && imageName(name, slot, takenImages) }))
     .toSorted((a, b) => rank(a) - rank(b))
   const hasSlots = disks.some(({ slot }, at) => slot !== at)
-  // Older peers do not know the keys, so they stand only where they differ from the default.
+  // Older peers do not know the keys `bus` and `model`, so these are written only where they differ from the default.
   const named = (device?: string): string | undefined =>
     device === 'virtio' && vm.keys['os'] === undefined ? undefined : device
   const left = [...vm.left]
@@ -185,7 +194,10 @@ export function checkedSpec(written: Keys): NewSpec {
     : read.value
 }
 
-/** No image is replaced, so a failed import can remove all that it has named. */
+/**
+ * Returns an unused name for a disk's image. No existing image is replaced, so a failed import can remove every image
+ * that it has named.
+ */
 function imageName(vm: string, slot: number, taken: ReadonlySet<string>): string {
   for (let count = 1; ; count++) {
     const end = `-disk${slot}${count === 1 ? '' : `-${count}`}`

@@ -97,7 +97,7 @@ function leaveRest(vm: ForeignVm, prefix: string, { children }: Element, carried
     if (!carried.test(name)) vm.leave(prefix + name, REASONS.get(name) ?? NO_SUCH_SETTING)
 }
 
-/** KB is 1,000 bytes; K and KiB are 1,024. */
+/** Returns a memory size in bytes. In libvirt KB is 1,000 bytes, and K and KiB are 1,024. */
 function memoryOf(domain: Element, key: string): number | undefined {
   const unit = (domain.get(`${key}@unit`) ?? 'k').toLowerCase()
   const [, prefix = ' ', end] =
@@ -106,7 +106,10 @@ function memoryOf(domain: Element, key: string): number | undefined {
   return count && count * (end === 'b' ? 1_000 : 1_024) ** ' kmgt'.indexOf(prefix)
 }
 
-/** A loader that is able to check signatures does so only with keys in its variables. */
+/**
+ * Whether the domain enforces Secure Boot. A loader that can check signatures does so only if keys are enrolled in its
+ * variables.
+ */
 function hasSecureBoot(domain: Element): boolean {
   const keys = domain.all('os/firmware/feature').find((each) => each.get('@name') === 'enrolled-keys')
   if (keys !== undefined) return keys.get('@enabled') === 'yes'

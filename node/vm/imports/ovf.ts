@@ -4,7 +4,7 @@ import { WITHOUT_STATE } from './foreign-state.ts'
 import { DISCONNECTED, ForeignVm, HOST_DEVICE, mibOf, numberIn, refuse } from './foreign-vm.ts'
 import type { Element } from './xml.ts'
 
-/** `ResourceType` of an item. */
+/** The `ResourceType` codes of OVF's hardware items. */
 const TYPE = {
   cpu: '3',
   memory: '4',
@@ -20,10 +20,13 @@ const TYPE = {
 const CARRIED =
   /^(Info|Name|OperatingSystemSection|VirtualHardwareSection|BootOrderSection|ProductSection|Machine)$/
 const CARRIED_CONFIG = /^(firmware|uuid|bootOptions\.efiSecureBootEnabled|(tools|powerOpInfo)\..*)$/
-/** Each disk looks among them for its controller. */
+/**
+ * The most hardware items in one description. It bounds the work, because each disk searches all items for its
+ * controller.
+ */
 const ITEMS_MAX = 1_024
 
-/** A file of the package. One in chunks is stored as NAME.000000000 and so on. */
+/** A file of the package. A chunked file is stored as NAME.000000000 and so on. */
 type Reference = { readonly bytes: number; readonly isChunked: boolean; readonly isPacked: boolean }
 
 export type Ovf = { readonly vm: ForeignVm; readonly references: ReadonlyMap<string, Reference> }
@@ -82,7 +85,10 @@ const systemsIn = (parent: Element): Element[] => [
   ...parent.all('VirtualSystemCollection').flatMap(systemsIn),
 ]
 
-/** An appliance may come in several sizes, and with bounds for an item. */
+/**
+ * Returns the hardware items of the default configuration. An appliance may also list other sizes, and a minimum and
+ * maximum for an item, which are skipped.
+ */
 function itemsOf(vm: ForeignVm, envelope: Element, system: Element): Element[] {
   const sizes = envelope.all('DeploymentOptionSection/Configuration')
   const size =
@@ -95,7 +101,7 @@ function itemsOf(vm: ForeignVm, envelope: Element, system: Element): Element[] {
       (item.get('@configuration') ?? size).split(/\s+/).includes(size),
   )
   if (items.length > ITEMS_MAX) refuse(`it has more than ${ITEMS_MAX} devices`)
-  // Of two items for one device the later counts.
+  // If two items describe the same device, the later item wins.
   return [
     ...new Map(
       items.map((item, at) => [
@@ -182,7 +188,7 @@ function addDisk(scene: Scene, key: string, item: Element, isDisc: boolean): voi
     key,
     isDisc,
     file: reference && fileOf(scene, reference),
-    // Without this a file whose header is damaged would pass as a raw disk.
+    // The format is stated where it is known, because detection would take a file with a damaged header for a raw disk.
     format: isDisc
       ? 'raw'
       : reference &&
@@ -220,7 +226,10 @@ export function nameInside(name: string): string {
   return posix.normalize(name)
 }
 
-/** @param units `byte * 2^20`, `byte*1024*1024` or `MegaBytes` */
+/**
+ * Converts a quantity into bytes.
+ * @param units A text such as `byte * 2^20`, `byte*1024*1024` or `MegaBytes`.
+ */
 function bytesOf(what: string, count: string | undefined, units: string): number | undefined {
   const unknown = (): never => refuse(`${what} has the unknown unit ${units.slice(0, 40)}`)
   const [word = '', ...factors] = units.toLowerCase().replaceAll(/\s/g, '').split('*')
@@ -233,7 +242,7 @@ function bytesOf(what: string, count: string | undefined, units: string): number
   return bytes || undefined
 }
 
-/** Lines of `SHA256(NAME)= HEX`. */
+/** Parses the checksums of a manifest, which are lines such as `SHA256(NAME)= HEX`. */
 export function sumsIn(manifest: string): { name: string; algorithm: string; hex: string }[] {
   return manifest.split(/\r\n?|\n/).flatMap((line, at) => {
     if (line.trim() === '') return []

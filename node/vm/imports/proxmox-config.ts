@@ -1,10 +1,10 @@
 /** Reads the configuration files of Proxmox VE, and remembers which keys were not asked for. */
 import { type ForeignVm, HOST_DEVICE, NO_SUCH_SETTING, refuse } from './foreign-vm.ts'
 
-/** More than Proxmox has. */
+/** The most keys in one configuration, which is more than Proxmox defines. */
 const KEYS_MAX = 2_048
 
-/** The first that matches a key counts. */
+/** The reasons why keys are left behind. The first pattern that matches a key wins. */
 const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
   [/^(hostpci|usb|dev|parallel)\d/, HOST_DEVICE],
   [/^unused\d/, 'the disk was not attached'],
@@ -22,7 +22,7 @@ const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
   [/^vga$/, 'it gets a standard screen'],
 ]
 
-/** The keys of a file, or the parts of one value. */
+/** The keys of a configuration file, or the comma-separated parts of one value. */
 export class Settings {
   readonly #values: ReadonlyMap<string, string>
   readonly #taken = new Set<string>()
@@ -46,7 +46,7 @@ export class Settings {
     return value === undefined ? otherwise : /^(1|on|yes|true)$/i.test(value)
   }
 
-  /** In the order of their numbers. */
+  /** Returns the keys that match, in numerical order. */
   keysLike(pattern: RegExp): string[] {
     const padded = (key: string): string => key.replace(/\d+/, (digits) => digits.padStart(4, '0'))
     return [...this.#values.keys()]
@@ -54,7 +54,10 @@ export class Settings {
       .toSorted((a, b) => (padded(a) < padded(b) ? -1 : 1))
   }
 
-  /** Of `VALUE,NAME=VALUE,…`. @param unnamed The name of the part that has none. */
+  /**
+   * Splits a key's value of the form `VALUE,NAME=VALUE,…` into its parts.
+   * @param unnamed The name for the part that has no name.
+   */
   parts(key: string, unnamed = ''): Settings {
     const texts = (this.take(key) ?? '')
       .split(',')
@@ -70,7 +73,7 @@ export class Settings {
     return parts
   }
 
-  /** For a key that is left behind as a whole. */
+  /** Forgets the parts of a key that is left behind as a whole, so that they are not reported one by one. */
   dropParts(key: string): void {
     this.#parts.delete(key)
   }
@@ -85,7 +88,7 @@ export class Settings {
   }
 }
 
-/** Sections hold snapshots and pending changes. */
+/** Parses the current settings of a configuration. Its sections hold snapshots and pending changes, and are left behind. */
 export function readConfig(text: string, vm: ForeignVm): Settings {
   const values: [string, string][] = []
   let isCurrent = true

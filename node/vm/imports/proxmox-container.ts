@@ -3,7 +3,7 @@ import { archIn, bytesIn, DISCONNECTED, ForeignVm, MIB, numberIn } from './forei
 import { readConfig, type Settings } from './proxmox-config.ts'
 
 export const ROOT_FILE = 'rootfs'
-/** What Proxmox offers a new container; for a root without a limit. */
+/** The size for a root file system without a limit. It is the size that Proxmox offers a new container. */
 const ROOT_BYTES = 8_192 * MIB
 
 export function proxmoxContainer(text: string): ForeignVm {
@@ -60,7 +60,8 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
   card.skip('type')
   const [bridge, name] = [card.take('bridge'), `eth${vm.cards.length}`]
   if ((card.take('name') ?? name) !== name) vm.leave(`${key}.name`, `the card is ${name}`)
-  // Proxmox has written them to the guest's files. Its network would fail to start on a card that had them already.
+  // Proxmox has written the addresses and gateways into the guest's files. The guest's network would fail to start on a
+  // NIC that already had them.
   card.skip('gw', 'gw6')
   for (const part of ['ip', 'ip6'])
     if (card.take(part)?.includes('/'))

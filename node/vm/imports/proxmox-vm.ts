@@ -6,10 +6,10 @@ import { readConfig, type Settings } from './proxmox-config.ts'
 const DRIVE = /^(ide|sata|scsi|virtio)\d+$/
 const MODEL = /^(virtio|e1000.*|rtl8139|vmxnet3|ne2k_\w+|pcnet|i8255\w+)$/
 
-/** Bytes by the name of each device in a backup. */
+/** The size in bytes of each device in a backup, by device name. */
 type Devices = ReadonlyMap<string, number>
 
-/** @param devices Without a backup, the file of a disk is named by its volume, as STORAGE:NAME. */
+/** @param devices The devices of the backup. Without a backup, a disk's file is named by its volume, as STORAGE:NAME. */
 export function proxmoxVm(text: string, devices?: Devices): ForeignVm {
   const vm = new ForeignVm()
   const config = readConfig(text, vm)
@@ -34,7 +34,7 @@ export function proxmoxVm(text: string, devices?: Devices): ForeignVm {
   }
   if (config.isOn('localtime', isWindows) !== isWindows)
     vm.leave('localtime', 'the clock is in local time for Windows only')
-  // Every VM has a channel for the agent, and a serial console.
+  // Every Godwit VM has a channel for the guest agent and a serial console, so these keys need no translation.
   config.skip('agent')
   if ((config.take('serial0') ?? 'socket') !== 'socket') vm.leave('serial0', 'the port leads to its console')
   addDisks(vm, config, devices)
@@ -91,7 +91,10 @@ function addDisks(vm: ForeignVm, config: Settings, devices: Devices | undefined)
   }
 }
 
-/** `order=scsi0;ide2`, or the letters c, d and n for `bootdisk`, discs and the network. */
+/**
+ * Returns the devices in boot order. Proxmox writes it as `order=scsi0;ide2`, or with the letters c, d and n for
+ * `bootdisk`, CD-ROMs and the network.
+ */
 function bootOrder(config: Settings): string[] {
   const boot = config.parts('boot', 'legacy')
   const drives = config.keysLike(DRIVE)

@@ -1,10 +1,11 @@
 /**
- * The backup format of Proxmox VMs:
+ * Reads VMA, the backup format of Proxmox VMs:
  *
  *   header: configuration files and devices │ extent: 59 entries, then their blocks │ extent │ …
  *
- * An entry stands for a cluster of a device, and says which of its 16 blocks are stored; the others are zeros. Clusters come in any order.
- * Sums cover headers only, and nothing marks the end. Invariant: a backup is complete when it has had each cluster exactly once.
+ * An entry stands for a cluster of a device, and says which of its 16 blocks are stored; the others are zeros. Clusters
+ * come in any order. Checksums cover headers only, and nothing marks the end. Invariant: a backup is complete when each
+ * cluster has appeared exactly once.
  */
 import { hash } from 'node:crypto'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -14,17 +15,17 @@ import { MIB, refuse } from './foreign-vm.ts'
 export const EXTENT_HEAD_BYTES = 512
 const BLOCK_BYTES = 4_096
 const CLUSTER_BYTES = 16 * BLOCK_BYTES
-/** Where the tables of the header begin. Each has ENTRIES. */
+/** The offsets of the header's tables, each of which has ENTRIES entries. */
 const AT = { names: 2_044, texts: 3_068, devices: 4_096, blobs: 12_288 }
 const ENTRIES = 256
-/** Room for that many files of 64 KiB. */
+/** The largest header, which has space for ENTRIES configuration files of 64 KiB. */
 const HEADER_BYTES_MAX = 17 * MIB
-/** Of all devices. One bit for each cluster makes 128 MiB. */
+/** The largest total size of all devices. The bitmap with one bit for each cluster then takes 128 MiB. */
 const BYTES_MAX = 4 * IMAGE_BYTES_MAX
 
 type Device = { readonly name: string; readonly bytes: number; readonly seen: Uint8Array }
 
-/** `length` bytes at `from` of an extent's blocks belong at `to` of the device. */
+/** A contiguous range to copy: `length` bytes from offset `from` of an extent's blocks to offset `to` of the device. */
 type Run = { readonly device: string; readonly from: number; readonly to: number; length: number }
 
 export const isVma = (head: Buffer): boolean => head.toString('latin1', 0, 4) === 'VMA\0'
@@ -68,7 +69,7 @@ export class Vma {
     }
   }
 
-  /** @returns `bytes` of blocks follow the head. */
+  /** Parses the header of an extent. Returns the number of data bytes that follow the header, and where they belong. */
   extent(head: Buffer): { bytes: number; runs: Run[] } {
     if (head.length < EXTENT_HEAD_BYTES) this.incomplete()
     if (head.toString('latin1', 0, 4) !== 'VMAE' || !hasSum(head, 24))
@@ -114,11 +115,14 @@ export class Vma {
   }
 }
 
-/** An MD5 of the part, with zeros in its own place. */
+/** Whether the MD5 checksum at offset `at` is right. It is computed over the part with the checksum field zeroed. */
 const hasSum = (part: Buffer, at: number): boolean =>
   hash('md5', Buffer.from(part).fill(0, at, at + 16)) === part.toString('hex', at, at + 16)
 
-/** The length of a blob is little-endian, unlike every other number. */
+/**
+ * Reads the text that a pointer in the header refers to. The length of a blob is little-endian, unlike every other
+ * number.
+ */
 function blobOf(header: Buffer, pointer: number): string | undefined {
   const offset = header.readUInt32BE(pointer)
   if (offset === 0) return undefined

@@ -1,10 +1,10 @@
-/** Reads XML into a tree whose names have no prefixes. A DOCTYPE is refused, so no entity is ever defined. */
+/** Reads XML into a tree whose names have no namespace prefixes. A DOCTYPE is refused, so no entity is ever defined. */
 // oxlint-disable unicorn/prefer-add-event-listener -- the parser of sax is no EventTarget
 import sax from 'sax'
 import { lowerFirst } from '../../base/text.ts'
 import { refuse } from './foreign-vm.ts'
 
-/** Many times what the descriptions of large appliances have. */
+/** The limits of a document, which are many times what the descriptions of large appliances need. */
 const [DEPTH_MAX, ELEMENTS_MAX] = [64, 100_000]
 
 export class Element {
@@ -18,7 +18,7 @@ export class Element {
     this.#attributes = new Map(Object.entries(attributes).map(([key, value]) => [local(key), value]))
   }
 
-  /** @param path `devices/disk`; empty for this element. */
+  /** Returns all elements at a path such as `devices/disk`. An empty path means this element. */
   all(path: string): Element[] {
     let found: Element[] = [this]
     for (const step of path.split('/').filter(Boolean))
@@ -26,7 +26,7 @@ export class Element {
     return found
   }
 
-  /** The first text or attribute that is not empty: `os/type`, `os/type@arch`, `@id`. */
+  /** Returns the first non-empty text or attribute at a path such as `os/type`, `os/type@arch` or `@id`. */
   get(path: string): string | undefined {
     const [elements = '', attribute] = path.split('@')
     return this.all(elements)
