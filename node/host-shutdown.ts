@@ -7,10 +7,13 @@ import type { Peer } from './endpoints/control/peer.ts'
 import type { Log } from './base/log.ts'
 import { extendTimeout, isHostGoingDown } from './base/systemd.ts'
 
-/** What the peer itself may take after its guests, with some reserve. */
+/** The time that the peer itself may take to stop after its guests, with some reserve. */
 const DRAIN_SECONDS = 40
 
-/** Resolves when the guests are down, or their time is over; at once when the host does not go down. */
+/**
+ * Shuts down the guests, and resolves when they are off or the timeout has passed. Resolves at once if the host is not
+ * going down.
+ */
 export async function endGuestsWithHost(
   peer: Peer,
   { hostShutdown: { seconds, kill } }: Pick<Config, 'hostShutdown'>,

@@ -29,7 +29,7 @@ const io: Io = {
     }),
 }
 
-/** Lines that arrived with the one that was asked for, as when somebody pastes several. */
+/** Input lines that have arrived but were not yet asked for, as when the operator pastes several. */
 const pasted: string[] = []
 
 watchStreams()
@@ -54,7 +54,7 @@ async function readLine(): Promise<string> {
   await new Promise<void>((resolve) => {
     lines.on('line', (line) => {
       pasted.push(line)
-      // The others of the same read follow at once.
+      // Wait a tick, because further lines of the same read follow at once.
       setImmediate(resolve)
     })
     lines.once('close', resolve)

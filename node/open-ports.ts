@@ -1,6 +1,6 @@
 /**
- * Opens the real ports of a peer for compose.ts. Besides node/cluster/data-folder/init.ts, only this file imports adapters. They are closed in the
- * reverse order.
+ * Opens the real ports of a peer for compose.ts. Besides node/cluster/data-folder/init.ts, only this file imports
+ * adapters. The ports are closed in the reverse order of opening.
  */
 import { readFileSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
@@ -157,7 +157,7 @@ async function openAll(
   if (traces !== undefined) closers.push(traces.close)
   const history = await historyIn(folder('history'), note)
   if (history !== undefined) closers.push(() => history.close())
-  // A crash may have left files there.
+  // Empty the scratch folder, in which a crash may have left files.
   await rm(folder('scratch'), { recursive: true, force: true })
   await mkdir(folder('scratch'), { recursive: true })
   const reader = qemuImageReader(folder('scratch'))
@@ -165,7 +165,7 @@ async function openAll(
   const pieces = await PieceHashes.open(folder('gateway/published'), (image) => manifests.has(image))
   const isPublisher = config.torrent.listen !== 'off'
   const images = imageFiles(reader, stores, lists, isPublisher ? pieces : undefined)
-  // Shared by all bulk transfers, so that their limits hold together.
+  // All bulk transfers share one shaper, so that the rate limits apply to their sum.
   const shaper = new Shaper()
   const gateway = await openGateway(folder('gateway'), {
     chunks,
@@ -211,7 +211,8 @@ async function openAll(
     programs[runtime] = driver
   }
   const outside = openMark(config, identity)
-  // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
+  // After a mismatch, the data folder may be a copy whose peer runs on another machine. The network then stays closed,
+  // so that nothing is sent in that peer's name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
   const openNetworkPorts = async (): Promise<NetworkPorts> => {
     const opened = await openNetwork({
@@ -307,7 +308,7 @@ async function hostChecksOf({ hostChecks, hostCheckSeconds }: Config, events: Ev
   })
 }
 
-/** A peer runs without its history, too. */
+/** Opens the store of the load history. A failure is only noted, because a peer can run without its history. */
 async function historyIn(folder: string, note: (text: string) => void): Promise<LevelHistory | undefined> {
   const opened = await openHistory(folder)
   if (!opened.ok) {
@@ -319,7 +320,7 @@ async function historyIn(folder: string, note: (text: string) => void): Promise<
   return opened.value
 }
 
-/** Delays of the event loop are since the last call. */
+/** Returns a function that measures this process. Its event loop delays cover the time since its last call. */
 function vitalsOf(): () => Vitals {
   const delays = new LoopDelays()
   const startSeconds = Date.now() / 1_000 - process.uptime()
@@ -335,12 +336,15 @@ function vitalsOf(): () => Vitals {
   }
 }
 
-/** A suspend of the machine shows as a step of the wall clock. A shorter one than this is not looked for. */
+/** A suspend of the machine shows as a step of the wall clock. This is the smallest step that triggers a check. */
 const STEP_MS_MIN = 100
-/** Somebody might set the wall clock back by the length of a suspend. So the time since boot is read at least this often. */
+/** The time since boot is read at least this often, because setting the wall clock back could hide a suspend. */
 const SUSPEND_CHECK_MS = 1_000
 
-/** Counts from boot, so that it goes on during a suspend; Node's own clocks stand still. */
+/**
+ * Creates the real clock. Its monotonic time counts from boot, so it advances during a suspend, unlike Node's own
+ * clocks.
+ */
 function systemClock(log: Log): Clock {
   // os.uptime() has a resolution of 10 ms; performance.now() fills in between.
   let base = uptime() * 1_000 - performance.now()
@@ -376,7 +380,7 @@ function systemClock(log: Log): Clock {
   }
 }
 
-/** setTimeout would wait for 1 ms. */
+/** Runs a callback in the next turn of the event loop. `setTimeout` would wait for 1 ms. */
 function nextTurn(run: () => void): Timer {
   const immediate = setImmediate(run)
   return { cancel: () => clearImmediate(immediate) }

@@ -1,8 +1,9 @@
 /**
- * Whether bulk data has to wait for the monthly budget of a site. This peer judges its own budget by its site's counts, so that needs no
- * quorum; it knows all others from the mesh's log (state/budgets.ts).
+ * Decides whether bulk data must wait because a site's monthly traffic budget is spent. This peer judges its own budget
+ * by its site's traffic counts, which needs no quorum. It knows all other budgets from the mesh's log
+ * (state/budgets.ts).
  *
- * Nothing is held back unless it asks here, and only bulk data asks.
+ * Only traffic that checks with this class is held back, and only bulk data does so.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -14,16 +15,22 @@ import { admittedOf, meteredSites } from '../state/mesh-index.ts'
 import { type MeshState, siteNamed } from '../state/mesh.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 
-/** Between two readings of the counts while data flows: 1 MB at 80 Mbit/s. */
+/** The interval between two readings of the traffic counts while data flows. At 80 Mbit/s, 1 MB passes in that time. */
 const COUNT_MS = 100
-/** Between two looks of a transfer that waits, or that has to be interrupted. */
+/** The interval at which a waiting or interruptible transfer checks the budget. */
 const LOOK_MS = 250
-/** A download that waits is tried again, because a peer that is not held back may have its data by now. */
+/**
+ * The time after which a waiting download is retried anyway, because a peer that no budget holds back may have the data
+ * by then.
+ */
 const AGAIN_MS = 5 * 60_000
 
-/** Gets the name of the site for whose budget a transfer waits; empty when it goes on. */
+/**
+ * A callback that gets the name of the site for whose budget a transfer waits, or an empty string when the transfer
+ * continues.
+ */
 export type OnWait = (site: string) => void
-/** Starts a transfer, which keeps what has arrived if it fails. */
+/** A function that starts a transfer. A transfer that fails keeps the data that has arrived. */
 export type Attempt<T> = (done: Done<T>) => { cancel(): void }
 
 export class Budgets {
@@ -52,7 +59,7 @@ export class Budgets {
     this.#tasks.stop()
   }
 
-  /** How the budget in this peer's configuration stands. */
+  /** Returns the state of the budget that this peer's configuration sets. */
   own(): BudgetReport | undefined {
     const { budget } = this.#config
     if (budget === undefined) return undefined
@@ -75,7 +82,7 @@ export class Budgets {
     )
   }
 
-  /** The budget of a site; where its peers differ, the one that is used up first. */
+  /** Returns the budget of a site. If its peers report different budgets, returns the budget that is used up first. */
   of(site: string): BudgetReport | undefined {
     if (!this.isMetered(site)) return undefined
     const others = this.#reportsOfOthers(site).filter((each) => isCurrent(each, this.#clock.wallMs()))
@@ -83,25 +90,28 @@ export class Budgets {
     return worstOf(own === undefined ? others : [own, ...others])
   }
 
-  /** The day on which this site's month begins. Its hosts add up their counts, so all take the same one. */
+  /**
+   * Returns the day on which this site's billing month begins. The site's hosts add up their counts, so all must use
+   * the same day.
+   */
   billingDay(): number {
     const { budget, identity } = this.#config
     return Math.max(budget?.day ?? 1, ...this.#reportsOfOthers(identity.site).map(({ day }) => day))
   }
 
-  /** Until when an operator has allowed the site to exceed its budget, if that is still to come. */
+  /** Returns the time until which an operator has allowed the site to exceed its budget, if that time is in the future. */
   overdrawsUntilMs(site: string): number | undefined {
     const { overdrawsUntilMs: ms = 0 } = this.#mesh().sites[site] ?? {}
     return ms > this.#clock.wallMs() ? ms : undefined
   }
 
-  /** The name of the site, if bulk data to and from it has to wait. */
+  /** Returns the site's name if its budget is spent, so that bulk data to and from the site must wait. */
   spent(site = this.#config.identity.site): string | undefined {
     if (this.of(site)?.state !== 'spent' || this.overdrawsUntilMs(site) !== undefined) return undefined
     return this.#mesh().sites[site]?.name ?? this.#config.identity.siteName
   }
 
-  /** The name of the site for whose budget bulk data between this peer and `peer` has to wait. */
+  /** Returns the name of the site whose spent budget holds back bulk data between this peer and `peer`, if any. */
   readonly spentOn = (peer: PeerId): string | undefined => {
     const site = this.#mesh().peers[peer]?.site
     return site === undefined || site === this.#config.identity.site
@@ -121,7 +131,7 @@ export class Budgets {
     }
     const ended: Done<T> = (outcome) => {
       running = undefined
-      // More transfers may have waited than can run at once.
+      // More transfers may have waited than can run at once, so PEER_BUSY after a wait is retried.
       if (!outcome.ok && outcome.failure.code === 'PEER_BUSY' && hasWaited)
         return void this.#tasks.after(LOOK_MS, again)
       if (outcome.ok || outcome.failure.code !== 'BUDGET_SPENT') return done(outcome)
@@ -140,7 +150,7 @@ export class Budgets {
     }
   }
 
-  /** The same transfer, which ends with BUDGET_SPENT as soon as this site's budget is. */
+  /** Wraps a transfer so that it fails with BUDGET_SPENT as soon as this site's budget is spent. */
   interruptible<T>(attempt: Attempt<T>): Attempt<T> {
     return (done) => {
       let site = this.spent()

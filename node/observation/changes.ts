@@ -10,7 +10,10 @@ type Mesh = Pick<MeshState, 'peers' | 'sites'>
 type Own = Pick<Identity, 'peerName' | 'site'>
 
 const MIB = 1024 ** 2
-/** More peers at once are counted, except those of this site: a backbone that fails would fill every journal. */
+/**
+ * The most peers that get an event each when they change together. Beyond it, peers of other sites are only counted,
+ * because a backbone failure would fill every journal.
+ */
 const NAMED_MAX = 32
 
 export class Changes {
@@ -24,7 +27,10 @@ export class Changes {
     this.#events = events
   }
 
-  /** `silent`: the peers that do not answer. Looks at those alone, as a mesh may have thousands that do. */
+  /**
+   * Records events for lost and found peers. `silent` has the peers that do not answer. The other peers are not
+   * scanned, because a mesh may have thousands.
+   */
   peers(mesh: Mesh, silent: Pick<ReadonlyMap<PeerId, unknown>, 'has' | 'keys'>): void {
     const { peers } = mesh
     const [lost, found]: [PeerId[], PeerId[]] = [[], []]
@@ -51,7 +57,10 @@ export class Changes {
     this.#events.record(`peers-${what}`, { group: 'mesh', ...counts })
   }
 
-  /** Full below the reserve that images leave free, and not before twice that much is free again. */
+  /**
+   * Records an event when the disk becomes full or has space again. It is full below the reserve that images leave
+   * free, and stays full until twice the reserve is free.
+   */
   disk(host: Pick<HostFacts, 'disk'>): void {
     const { totalBytes, freeBytes } = host.disk()
     const reserveBytes = totalBytes * DISK_RESERVE_SHARE

@@ -1,6 +1,7 @@
 /**
- * Repairs what gossip has lost in a quiet mesh (protocols/compare/). This peer compares its members and digests with each neighbour once
- * after they have changed. A neighbour that learns something has changed, too, so a repair spreads, and ends when all know the same.
+ * Repairs what gossip has lost in a quiet mesh (protocols/compare/). This peer compares its members and digests with
+ * each neighbour once after they have changed. A neighbour that learns something has changed, too, so a repair spreads,
+ * and ends when all peers have the same state.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { answerOf } from '../../protocols/codec.ts'
@@ -15,16 +16,16 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Liveness } from './liveness.ts'
 
-/** The largest answer at 0.5 Mbit/s. */
+/** The timeout of a comparison: enough for the largest answer at 0.5 Mbit/s. */
 const ANSWER_MS = 10_000
-/** Peers that return together are compared with once. */
+/** Peers that come back within this time cause only one comparison. */
 const RETURNED_MS = 500
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
 
 type Dependencies = {
   readonly liveness: Pick<Liveness, 'changes' | 'compared' | 'learn' | 'members'>
-  /** Grows with each new digest. */
+  /** Returns a counter that rises with each new digest. */
   digestChanges(): number
   versions(): ReadonlyMap<string, number>
   fetch(from: PeerId, sites: readonly string[], done: (isWhole: boolean) => void): void
@@ -63,7 +64,10 @@ export class Comparisons {
     this.#tasks.stop()
   }
 
-  /** A peer answers that was gone or unknown: one of the two has missed something. */
+  /**
+   * Schedules a comparison with a peer that answers after it was gone or unknown, because either side may have missed
+   * gossip.
+   */
   returned(peer: PeerId): void {
     this.#tasks.soon('returned', RETURNED_MS, () => this.#ask(peer, false))
   }

@@ -1,4 +1,4 @@
-/** What a peer counts for its metrics, and what the operating system says of its process. */
+/** The counters that a peer keeps for its metrics, and the operating system's figures about its process. */
 import type { Verdict } from '../../protocols/broadcast.ts'
 import type { MetricValues } from './metrics.ts'
 
@@ -6,7 +6,7 @@ import type { MetricValues } from './metrics.ts'
 export type Vitals = {
   readonly residentBytes: number
   readonly cpuSeconds: number
-  /** Since 1970. */
+  /** The start of the process, in seconds since 1970. */
   readonly startSeconds: number
   readonly loopDelaySeconds: { readonly mean: number; readonly p99: number; readonly max: number }
   readonly longestTurnSeconds: number

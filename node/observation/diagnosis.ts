@@ -1,4 +1,4 @@
-/** What a bug report needs of a host and of its peer's process. Invariant: none of it is a secret. */
+/** Collects the facts about a host and its peer's process that a bug report needs. Invariant: none of them is a secret. */
 import { readFile } from 'node:fs/promises'
 import { Session } from 'node:inspector/promises'
 import { loadavg, machine, release, uptime } from 'node:os'
@@ -15,10 +15,14 @@ import { mainProgram } from '../drivers/qemu/architectures.ts'
 const SAMPLE_US = 10_000
 const TOOL_MS = 5_000
 const UPGRADE_LOG = ['journalctl', '--quiet', '--unit=godwit-upgrade', '--lines=300']
-/** The arguments of these programs may be passwords. */
+/** Matches the configuration keys that name programs, whose arguments may be passwords. */
 const PROGRAMS = /^hostChecks$|[cC]ommand$/
 
-/** @param profileMs 0: no profile, as for a process that is not the peer. @returns Texts by the names of their files. */
+/**
+ * Returns the texts of a bug report by file name.
+ *
+ * @param profileMs The length of the CPU profile. 0 takes no profile, as for a process that is not the peer.
+ */
 export async function diagnose(config: Config, profileMs: number): Promise<Record<string, string>> {
   const profile = profileMs > 0 && { 'peer.cpuprofile': JSON.stringify(await cpuProfile(profileMs)) }
   const settings = Object.fromEntries(CONFIG_KEYS.map(({ key }) => [key, shown(key, pick(config, key))]))
@@ -44,7 +48,7 @@ export async function diagnose(config: Config, profileMs: number): Promise<Recor
 
 function shown(key: Key, value: unknown): unknown {
   if (PROGRAMS.test(key)) return withoutArguments(value)
-  // The user and the path of an address may be a key.
+  // Show only the origin of a URL, because its user and path may be an access key.
   return (typeof value === 'string' && /^https?:/i.test(value) && URL.parse(value)?.origin) || value
 }
 

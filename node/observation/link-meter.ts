@@ -1,5 +1,5 @@
 /**
- * What this host exchanges with other sites, from the counters of the transport; and how the measurements of several hosts are joined
+ * Measures this host's links to other sites from the transport's counters, and joins the measurements of several hosts
  * into those of their site.
  */
 import { SITE_LINKS_MAX } from '../../protocols/limits.ts'
@@ -25,9 +25,9 @@ export type LinkMeter = {
   readonly most: Map<string, number>
 }
 
-/** Over a shorter time a rate says little. */
+/** The shortest interval over which a rate is meaningful. */
 const SPAN_MS_MIN = 2_000
-/** Less does not slow anything down. */
+/** A lower packet loss slows nothing down, and is reported as 0. */
 const LOSS_MIN = 0.001
 
 export const newLinkMeter = (nowMs: number): LinkMeter => ({
@@ -37,7 +37,7 @@ export const newLinkMeter = (nowMs: number): LinkMeter => ({
   most: new Map(),
 })
 
-/** The links since the last measurement. */
+/** Returns the links with their rates since the last measurement. */
 export function measure(
   meter: LinkMeter,
   nowMs: number,
@@ -47,14 +47,14 @@ export function measure(
   if (spanMs < SPAN_MS_MIN) return meter.links
   const connected = peers()
   const since = (now: number, before = 0): number =>
-    // A peer that has connected again counts from 0.
+    // The counters of a peer that has reconnected start again from 0.
     Math.round(((now < before ? now : now - before) * 1_000) / spanMs)
   const links = connected.map(({ loss, peer, receivedBytes, rttMs, sentBytes, site }): SiteLink => {
     const before = meter.counts.get(peer)
     return {
       site,
       ...(rttMs !== undefined && { rttMs }),
-      // One digit is as much as the counts tell, and changes seldom.
+      // The loss is rounded to one digit: the counts are no more precise, and the rounded value seldom changes.
       ...(loss !== undefined && { loss: loss < LOSS_MIN ? 0 : Number(loss.toPrecision(1)) }),
       sentBytesPerS: since(sentBytes, before?.sentBytes),
       receivedBytesPerS: since(receivedBytes, before?.receivedBytes),
@@ -68,7 +68,10 @@ export function measure(
   return meter.links
 }
 
-/** One link for each site: rates are added up, the quickest round trip and the highest loss count. The busiest come first. */
+/**
+ * Joins the links into one for each site, the busiest first. It adds up the rates, and takes the shortest round trip
+ * and the highest loss.
+ */
 export function joinLinks(links: readonly SiteLink[]): SiteLink[] {
   const joined = new Map<string, SiteLink>()
   for (const link of links) {

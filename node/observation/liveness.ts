@@ -1,10 +1,12 @@
 /**
- * Which peers are alive, and to which this one stays connected: the shell of protocols/membership/.
+ * Tracks which peers are alive, and chooses the peers to which this peer stays connected. It runs the state machine of
+ * protocols/membership/.
  *
- * A site that is cut off from a quiet mesh has probed only a few peers. It shows all others as unreachable, too, but never tells
- * another peer so: each of them would have to refute that whenever a site returns.
+ * In a quiet mesh, a peer probes only a few peers of other sites. A site that is cut off shows all remote peers as
+ * unreachable, but never gossips that about the unprobed peers: each would have to refute it whenever a site returns.
  *
- * Membership knows nothing of sleep. A peer that the logs call asleep is shown so, is never silent, and has no place at other sites.
+ * The membership protocol knows nothing of sleep. A peer that the Raft logs record as asleep is shown as asleep, never
+ * counts as silent, and is not chosen as a neighbour by other sites.
  */
 import { type Clock, type Dice, periodicPauseMs } from '../../protocols/clock.ts'
 import { QUIET } from '../../protocols/features.ts'
@@ -26,11 +28,17 @@ import { allAdmitted, derived, restingPeers } from '../state/mesh-index.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { isAsleep, sleepStateOf } from '../state/sleep.ts'
 
-/** The shortest period of membership. */
+/** The tick interval, which is the shortest period of the membership protocol. */
 const TICK_MS = 250
-/** How soon a new voter, or the host of a new move, has its connections. */
+/**
+ * The interval at which the needed connections are recomputed, such as those of a new voter or of the host of a new
+ * move.
+ */
 const NEEDED_MS = 1_000
-/** For membership to hear of a peer: after the log has called it awake, and after this peer's start. */
+/**
+ * The time that the membership protocol gets to hear from a peer, after the log has recorded it as awake or after this
+ * peer has started.
+ */
 const HEARING_MS = 20_000
 
 type Ports = { readonly clock: Clock; readonly dice: Dice; readonly transport: Transport }
@@ -51,27 +59,30 @@ export class Liveness {
   readonly #returned: (peer: PeerId) => void
   readonly #membership: Membership
   readonly #tasks: Tasks
-  /** By the wall clock; of peers that do not answer. */
+  /** For each peer that does not answer, the wall time since which it has been silent. */
   readonly #silentSince = new Map<PeerId, number>()
-  /** Undefined while the mesh is not quiet. */
+  /**
+   * The admitted peers from which the layout of connections is computed. Undefined while the mesh is below the feature
+   * level QUIET.
+   */
   #places: readonly Place[] | undefined
   #meetsUntilMs = Infinity
   #needed: readonly PeerId[] = []
   #alsoKept: readonly PeerId[] = []
-  /** What the transport was last told to keep. */
+  /** The set of connections that the transport was last told to keep. */
   #kept: { readonly chosen: Chosen | undefined; readonly key: string } | undefined
   #cutOffMs: number | undefined
-  /** When the logs last called each of these asleep. */
+  /** For each sleeping peer, the last time at which the logs had it as asleep. */
   readonly #sleptMs = new Map<PeerId, number>()
 
-  /** `returned`: a connected peer of a quiet mesh answers that was gone or unknown. */
+  /** `returned` is called when a connected peer of a quiet mesh answers after it was gone or unknown. */
   constructor(ports: Ports, agreement: Agreement, returned: (peer: PeerId) => void) {
     const { clock, dice, transport } = ports
     this.#ports = ports
     this.#agreement = agreement
     this.#returned = returned
     this.#tasks = new Tasks(clock)
-    // Above the incarnations of earlier starts, so that this peer refutes old rumours about it.
+    // The wall clock gives an incarnation above those of earlier starts, so this peer refutes old rumours about itself.
     const incarnation = Math.floor(clock.wallMs() / 1_000)
     this.#membership = newMembership({ self: transport.self, incarnation, nowMs: clock.nowMs() }, dice)
     transport.serve(SWIM, {
@@ -104,7 +115,7 @@ export class Liveness {
     for (const peer of this.#silentSince.keys()) if (!peers.has(peer)) this.#silentSince.delete(peer)
   }
 
-  /** Stays connected to these, instead of those of the last call. */
+  /** Keeps connections to these additional peers. Each call replaces the list of the previous call. */
   alsoKeep(peers: readonly PeerId[]): void {
     this.#alsoKept = peers
   }
@@ -116,16 +127,16 @@ export class Liveness {
   isAsleep(peer: PeerId): boolean {
     const { mesh, site } = this.#agreement
     if (!this.#isCalledAsleep(peer)) return this.#sleptMs.has(peer) && this.#memberOf(peer)?.state !== 'alive'
-    // A group without a leader cannot record that the peer is back.
+    // A group without a leader cannot record that the peer is back, so there an answer proves that it is awake.
     return !(this.answers(peer) && (site.state.hosts[peer] ? site : mesh).isAdrift)
   }
 
-  /** The admitted peers without those that are asleep: an answer of the whole mesh is complete with these. */
+  /** Returns the admitted peers that are not asleep. A query of the whole mesh is complete once these have answered. */
   awake(): PeerId[] {
     return Object.keys(this.#agreement.mesh.state.peers).filter((peer) => !this.isAsleep(peer))
   }
 
-  /** Whether it is connected and alive, whatever the logs say of its sleep. */
+  /** Whether the peer is connected and alive, even if the logs record it as asleep. */
   answers(peer: PeerId): boolean {
     const { transport } = this.#ports
     return (
@@ -134,7 +145,7 @@ export class Liveness {
     )
   }
 
-  /** For how long it has certainly not answered, whatever the logs say of its sleep. */
+  /** Returns how long the peer has certainly not answered, even if the logs record it as asleep. */
   goneMs(peer: PeerId): number | undefined {
     const member = this.#memberOf(peer)
     if (member === undefined || member.state === 'alive' || member.state === 'suspect') return undefined
@@ -142,12 +153,15 @@ export class Liveness {
     return member.state === 'unknown' && forMs < HEARING_MS ? undefined : forMs
   }
 
-  /** The peers that do not answer, and since when by this host's wall clock. A suspect mostly turns out to be alive, and is not among them. */
+  /**
+   * The peers that do not answer, each with the time since when, by this host's wall clock. Suspects are left out,
+   * because most turn out to be alive.
+   */
   get silent(): ReadonlyMap<PeerId, number> {
     return this.#silentSince
   }
 
-  /** A suspect peer counts as reachable. */
+  /** Returns whether the peer is reachable, and for how long its state has lasted. A suspect peer counts as reachable. */
   reachability(peer: PeerId): Reachability {
     const member = this.#memberOf(peer)
     if (member === undefined) return { reachable: false, forMs: 0 }
@@ -166,12 +180,12 @@ export class Liveness {
     return isFar(m, peer) && this.stateOf(peer) === 'alive' && !hasFailed
   }
 
-  /** Whether it is worth asking: it is connected, or would be on demand. */
+  /** Whether the peer is worth sending a request to: it is connected, or would be dialled on demand. */
   reaches(peer: PeerId): boolean {
     return this.#ports.transport.path(peer) === undefined ? this.isQuiet(peer) : !this.isAsleep(peer)
   }
 
-  /** Those that a question to all peers goes to, the connected ones first. */
+  /** Returns the peers that a query of all peers goes to, the connected peers first. */
   reached(most = ON_DEMAND_PEERS_MAX): PeerId[] {
     const { connected, members } = this.#membership
     const others = members.roster.peers.values().filter((peer) => !connected.has(peer) && this.isQuiet(peer))
@@ -195,7 +209,7 @@ export class Liveness {
     return chosenOf(this.#membership)?.compared ?? []
   }
 
-  /** What another peer knows of some members. */
+  /** Merges the states of some members as another peer knows them. */
   learn(from: PeerId, packed: Uint8Array): void {
     this.#feed({ kind: 'message', from, message: { kind: 'gossip', news: [], packed } })
   }
@@ -276,7 +290,7 @@ export class Liveness {
     for (const peer of this.members.roster.peers) this.#changed(peer)
   }
 
-  /** The peers that should neither relay nor serve the DHT. */
+  /** Returns the metered and sleeping peers, which should neither relay nor serve the DHT. */
   #spared(): ReadonlySet<PeerId> {
     const metered = meteredOf(this.#places ?? [])
     const resting = new Set(restingPeers(this.#agreement.mesh.state.peers).keys())
@@ -307,7 +321,10 @@ export class Liveness {
   }
 }
 
-/** The peers of its own site go on dialling a host that sleeps, and so see it return. */
+/**
+ * Leaves out the sleeping hosts of other sites. The peers of a sleeping host's own site keep dialling it, and so see it
+ * return.
+ */
 function withoutSleepers(places: readonly Place[], { peers }: MeshState, self: PeerId): readonly Place[] {
   if (restingPeers(peers).size === 0) return places
   return places.filter(
@@ -315,7 +332,10 @@ function withoutSleepers(places: readonly Place[], { peers }: MeshState, self: P
   )
 }
 
-/** Neither an election nor a guest that is held for its move may wait for a dial. */
+/**
+ * Returns the peers to which this peer must stay connected, because neither an election nor a guest that is paused for
+ * its move may wait for a dial.
+ */
 function neededBy(self: PeerId, { mesh, site }: Agreement): PeerId[] {
   const voters = votersOf(mesh.status().configuration).map(peerOf)
   const moving = Object.values(mesh.state.moves).flatMap(({ host, source, state }) =>

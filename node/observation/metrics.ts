@@ -240,8 +240,8 @@ export type MetricName = keyof typeof rows
 type LabelOf<N extends MetricName> = (typeof rows)[N]['labels'][number]
 
 /**
- * A number for a metric without labels, else one value for each combination of labels: `{ state: 'alive', value: 3 }`. All metrics are
- * required, so that each documented one exists.
+ * The values of all metrics. A metric without labels has a number, and any other has one value for each combination of
+ * labels: `{ state: 'alive', value: 3 }`. All metrics are required, so that each documented metric exists.
  */
 export type MetricValues = {
   readonly [N in MetricName]: [LabelOf<N>] extends [never]
@@ -249,11 +249,11 @@ export type MetricValues = {
     : readonly ({ readonly [L in LabelOf<N>]: string } & { readonly value: number })[]
 }
 
-/** Series of one metric; the rest is left out. It bounds the size of a scrape in a large mesh. */
+/** The most series of one metric; further series are left out. This bounds the size of a scrape in a large mesh. */
 const SERIES_MAX = 1_024
 
 export function render(values: Partial<MetricValues>, done: Done<string>): void {
-  // Loaded by the first scrape, to save memory on peers without one.
+  // The first scrape loads the library, which saves memory on peers that are never scraped.
   import('prom-client')
     .then(({ Counter, Gauge, Registry }) => {
       const registry = new Registry()

@@ -1,9 +1,10 @@
 /**
- * Digests that are overdue at this peer, because it was stopped or cut off, or a message was lost. In a large mesh the next ones take
- * minutes, so it asks its neighbours for them, one after the other. In a quiet mesh comparisons.ts says which to fetch, and where.
+ * Fetches the digests that are overdue at this peer, because it was stopped or cut off, or a message was lost. In a
+ * large mesh the next digests take minutes, so this peer asks its neighbours, one at a time. In a quiet mesh,
+ * comparisons.ts decides which digests to fetch from which peer.
  *
- *   some are overdue ──ask a connected peer──▶ it had newer ones ──▶ ask for the others at once
- *                                              it had none       ──▶ wait, twice as long each time
+ *   some are overdue ──ask a connected peer──▶ it had newer digests ──▶ ask for the rest at once
+ *                                              it had none          ──▶ wait, twice as long each time
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -29,9 +30,9 @@ type Ports = {
 }
 
 type Dependencies = {
-  /** Sites whose next digest should have arrived. */
+  /** Returns the sites whose next digest should have arrived. */
   overdue(): readonly string[]
-  /** @returns Whether it is newer than what this peer has. */
+  /** Accepts a fetched digest. @returns Whether the digest is newer than this peer's. */
   receive(digest: Forwarded): boolean
   readonly rpc: Pick<Rpc, 'call'>
 }
@@ -48,7 +49,7 @@ export class MissedDigests {
     this.#tasks = new Tasks(ports.clock)
   }
 
-  /** The first request waits for the connections that a start makes, and for digests that arrive unasked. */
+  /** Starts checking after a delay, which gives time for the first connections and for digests that arrive by gossip. */
   start(): void {
     this.#lookAfter(MISSED_DIGESTS_MS * this.#ports.dice())
   }
@@ -57,7 +58,10 @@ export class MissedDigests {
     this.#tasks.stop()
   }
 
-  /** Asks for half as many at a time after a failure: the digests of large sites do not fit in one answer, or in its time. */
+  /**
+   * Fetches the digests of `sites` from a peer. Halves the batch after a failure, because the digests of large sites
+   * may exceed the size limit or the timeout of one answer.
+   */
   fetch(
     from: PeerId,
     sites: readonly string[],
@@ -95,7 +99,7 @@ export class MissedDigests {
     })
   }
 
-  /** @returns Whether any of them is newer than what this peer had. */
+  /** @returns Whether any digest in the answer is newer than this peer's. */
   #receive(outcome: Outcome<Answer<'digests.read'>>): boolean {
     const digests = outcome.ok ? outcome.value.digests : []
     return digests

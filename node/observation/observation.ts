@@ -1,6 +1,7 @@
 /**
- * What this peer knows of others without Raft: which of them are alive (SWIM), samples of the hosts of its site, and digests of all sites.
- * Bounded, the newest report counts, and each has an age. Nothing of this enters a Raft log.
+ * Holds what this peer learns about other peers without Raft: which are alive (SWIM), the samples of the hosts of its
+ * site, and the digests of all sites. The data is bounded, the newest report wins, and each report has an age. None of
+ * it enters a Raft log.
  */
 import type { Broadcast, Verdict } from '../../protocols/broadcast.ts'
 import type { Clock, Dice } from '../../protocols/clock.ts'
@@ -71,11 +72,11 @@ import { Liveness } from './liveness.ts'
 import { Comparisons } from './comparisons.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 
-/** How soon a report that is due is published. */
+/** The interval of the check whether a sample or digest is due. */
 const TICK_MS = 250
-/** Of this site, and of others: enough for a median. */
+/** The most clocks that are compared, from this site and again from other sites. That is enough for a median. */
 const CLOCKS_MAX = 16
-/** An election takes a few seconds. */
+/** How long a site must lack a leader before another peer publishes its digest. An election takes a few seconds. */
 const LEADERLESS_MS = 15_000
 
 type Ports = {
@@ -108,7 +109,10 @@ export class Observation {
   readonly #self: PeerId
   readonly #comparisons: Comparisons
   readonly #reports: Reports = newReports()
-  /** VMs that gossip leaves out, by host of this site or by other site: the newest answer to a list (node/features/vms/all-vms.ts). */
+  /**
+   * The VMs that gossip leaves out, keyed by host for this site and by site for other sites. Each entry is the newest
+   * answer to a list request (node/features/vms/all-vms.ts).
+   */
   readonly #moreVms = new Map<
     string,
     { readonly vms: ReadonlyMap<VmId, ReportedVm>; readonly atMs: number }
@@ -116,10 +120,10 @@ export class Observation {
   readonly #missed: MissedDigests
   readonly #linkMeter: LinkMeter
   readonly #schedule: Schedule
-  /** When this process started, by the wall clock: its reports replace those from before. */
+  /** The wall time at which this process started. It ranks this process's reports above those of earlier starts. */
   readonly #life: number
   readonly #tasks: Tasks
-  /** What the last digest was made of: how far the site's log was applied, and what others learn at once. */
+  /** The applied index of the site's log at the last tick. When it changes, the next digest is published early. */
   #digestedIndex = -1
   /** When a peer of this site was last known to lead it. */
   #ledMs: number
@@ -192,10 +196,10 @@ export class Observation {
     this.#tasks.stop()
   }
 
-  /** The peers of the mesh have changed. */
+  /** Updates membership and reports after the peers of the mesh have changed. */
   updateMembers(): void {
     const { peers } = this.#deps.agreement.mesh.state
-    // What a site reported ends with its last peer: nothing can change it any more.
+    // A site's reports are dropped with its last peer, because nothing can update them any more.
     const [ids, sites] = [admittedById(peers), admittedBySite(peers)]
     this.liveness.admit(ids)
     retain(this.#reports, ids, sites)
@@ -203,23 +207,23 @@ export class Observation {
       if (!ids.has(source) && !sites.has(source)) this.#moreVms.delete(source)
   }
 
-  /** A guest has changed: publishes the next sample sooner. */
+  /** Publishes the next sample early. Call it when a guest has changed. */
   publishSoon(): void {
     const { clock, dice } = this.#ports
     stepSchedule(this.#schedule, { kind: 'changed', nowMs: clock.nowMs() }, dice)
   }
 
   /**
-   * Whether this peer publishes its site's digest. Usually the leader does. If no peer of the site has been the leader for a while, the first
-   * reachable one does. Then either the site has no leader, which other sites should learn, or its witness at another site leads. That
-   * witness cannot make the digest, because it gets no samples from the hosts.
+   * Whether this peer publishes its site's digest. Usually the leader does. If no peer of the site has been the leader
+   * for a while, the first reachable peer does. Then either the site has no leader, which other sites should learn, or
+   * its witness at another site leads. That witness cannot make the digest, because it gets no samples from the hosts.
    */
   #speaksForSite(nowMs: number): boolean {
     const { mesh, site } = this.#deps.agreement
     if (site.role === 'leader') return true
     if (this.#isLedFromInside() || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
-    // A host that has not got the log yet would report a site without VMs.
+    // Skip hosts that do not have the site's log yet, because they would report a site without VMs.
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
       (peer) =>
         site.state.hosts[peer] !== undefined &&
@@ -254,12 +258,15 @@ export class Observation {
     )
   }
 
-  /** For a peer that has missed them. */
+  /** Returns the stored digests of these sites, for a peer that has missed them. */
   forwardable(sites: readonly string[]): Forwarded[] {
     return forwardable(this.#reports, sites, this.#ports.clock.nowMs())
   }
 
-  /** For a peer at which an operator looks at this site: the newest digest that this peer has published, with the load of now. */
+  /**
+   * Returns this peer's newest published digest, updated with the current load. Another peer asks for it while an
+   * operator there looks at this site.
+   */
   freshDigest(): Forwarded[] {
     const { clock } = this.#ports
     if (this.#published === undefined || !this.#speaksForSite(clock.nowMs())) return []
@@ -271,12 +278,15 @@ export class Observation {
     return [{ author: this.#self, ageMs: 0, frame: this.#compact(own).frame }]
   }
 
-  /** Asks the author of a site's digest for a fresh one. */
+  /** Asks the author of a site's digest for a digest with the current load. */
   refresh(author: PeerId, done: () => void): void {
     this.#missed.refresh(author, done)
   }
 
-  /** Below COMPACT_DIGESTS the next ones follow soon. From QUIET on none is ever due, and comparisons find those that are missing. */
+  /**
+   * Returns the sites whose digest is overdue. Below the feature level COMPACT_DIGESTS it returns none, because the
+   * next digests follow soon. From QUIET on no digest is ever due, and comparisons.ts finds the missing digests.
+   */
   #overdueSites(): string[] {
     const { level, state } = this.#deps.agreement.mesh
     if (level < COMPACT_DIGESTS || level >= QUIET) return []
@@ -288,25 +298,28 @@ export class Observation {
     )
   }
 
-  /** The epoch under which the site's digest before the newest names a VM, as printed. */
+  /** Returns the printed epoch that the site's second newest digest has for a VM. */
   earlierEpoch(site: string, vm: VmId): string | undefined {
     return earlierEpoch(this.#reports, site, vm)
   }
 
-  /** The number of guests that run on a host of this site; undefined while it has not reported. */
+  /**
+   * Returns the number of guests that run on a host of this site, or undefined if the host is silent or has not
+   * reported.
+   */
   running(host: PeerId): number | undefined {
     const { vms } = this.#deps
     if (host === this.#self) return vms.grants().filter(({ vm }) => vms.runs(vm)).length
-    // Its last sample says only what ran before it fell silent.
+    // The last sample of a silent host says only what ran before it fell silent.
     if (this.liveness.silent.has(host)) return undefined
     const sampled = this.sample(host)?.sample
     return sampled && (sampled.vmsRunning ?? sampled.vms.filter(({ state }) => state === 'running').length)
   }
 
-  /** VMs of a host of this site, or of another site, that gossip leaves out. */
+  /** Returns the VMs that gossip leaves out. `source` is a host of this site, or another site. */
   moreVms(source: string): { vms: ReadonlyMap<VmId, ReportedVm>; ageMs: number } | undefined {
     const digest = this.digest(source)?.digest
-    // An answer from a time when the site had more VMs.
+    // If the digest lists all VMs, a stored answer is from a time when the site had more, so it is ignored.
     if (digest !== undefined && digest.vmsTotal <= digest.vms.length) return undefined
     const answer = this.#moreVms.get(source)
     return answer && { vms: answer.vms, ageMs: Math.round(this.#ports.clock.nowMs() - answer.atMs) }
@@ -316,7 +329,10 @@ export class Observation {
     this.#moreVms.set(source, { vms: new Map(vms.map((vm) => [vm.id, vm])), atMs: this.#ports.clock.nowMs() })
   }
 
-  /** How far this host's wall clock is ahead of most others; undefined while no other is known. */
+  /**
+   * Returns how far this host's wall clock is ahead of most other peers' clocks, or undefined while no other clock is
+   * known.
+   */
   clockAheadMs(): number | undefined {
     const { clock } = this.#ports
     const { samples, digests } = this.#reports
@@ -331,7 +347,7 @@ export class Observation {
     return clockAheadMs(clock.wallMs(), [...others.values()])
   }
 
-  /** Versions of godwit on the peers of this site, the most common first. */
+  /** Returns the versions of godwit on the peers of this site, the most common first. */
   versions(): string[] {
     const { identity, version: own } = this.#config
     const others = peersOfSite(this.#deps.agreement.mesh.state, identity.site).filter(
@@ -360,7 +376,10 @@ export class Observation {
     return { from, nowMs: this.#ports.clock.nowMs(), siteOf: (peer) => peers[peer]?.site }
   }
 
-  /** A frame that the decoder refuses is rejected, unless a newer version may have sent it. */
+  /**
+   * Runs `receive` and counts its verdict. A frame that the decoder refuses is rejected, but only ignored if a newer
+   * release may have sent it.
+   */
   #judge(topic: 'sample' | 'digest', receive: () => Verdict): Verdict {
     let verdict: Verdict = 'reject'
     try {
@@ -388,7 +407,10 @@ export class Observation {
     })
   }
 
-  /** `early`, and in a quiet mesh: only if it says something new. */
+  /**
+   * Publishes the site's digest. An `early` digest, or a digest in a quiet mesh, is published only if its facts have
+   * changed.
+   */
   #publishDigest(own: Digest, early: boolean): void {
     const { broadcast, clock, dice } = this.#ports
     const { mesh } = this.#config.identity
@@ -396,7 +418,7 @@ export class Observation {
     const facts = factsOf(own)
     if (facts === this.#digestedFacts && (early || this.#isHeldByAll())) return
     this.#digestedFacts = facts
-    // Peers of earlier versions read only whole digests, and take a site for silent after STALE_MS.
+    // Peers of older releases read only uncompacted digests, and consider a site silent after STALE_MS.
     const isCompact = level >= COMPACT_DIGESTS
     const { frame, spacingMs } = isCompact ? this.#compact(own) : { frame: frameOfDigest(own), spacingMs: 0 }
     if (level >= QUIET) {
@@ -407,7 +429,10 @@ export class Observation {
     stepSchedule(this.#schedule, { kind: 'published', nowMs: clock.nowMs(), spacingMs }, dice)
   }
 
-  /** This peer judges its own digests as all others do. If it holds another one, such as that of a former leader, so do they. */
+  /**
+   * Whether all peers should hold the digest that this peer last published. This peer ranks its own digests as every
+   * peer does. So if it holds another digest, such as a former leader's, the other peers do too.
+   */
   #isHeldByAll(): boolean {
     const held = this.#reports.digests.get(this.#config.identity.site)
     if (held === undefined || this.#published === undefined) return false
@@ -423,7 +448,7 @@ export class Observation {
     return compactFrameOf(coarse(own, sites), sites, level >= QUIET)
   }
 
-  /** The connected peers of other sites. */
+  /** Returns the connected peers of other sites. */
   #connectedElsewhere(): Connected[] {
     const { transport } = this.#ports
     const { peers } = this.#deps.agreement.mesh.state

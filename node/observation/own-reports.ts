@@ -1,4 +1,7 @@
-/** What this peer publishes without Raft: a sample of its host for its site, and as the site's leader a digest of the site for the mesh. */
+/**
+ * Builds the reports that this peer publishes without Raft: a sample of its host for its site, and as the site's leader
+ * a digest of the site for the mesh.
+ */
 import { printEpoch } from '../../protocols/epoch.ts'
 import { FEATURE_LEVEL, FLEETS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -45,7 +48,7 @@ import type { SiteVm } from '../state/site.ts'
 import { placedIn } from '../state/fleet-vms.ts'
 import type { JobView } from '../rpc/views.ts'
 
-/** `life` is later for each start of this peer, as far as its wall clock is right. */
+/** The fields that order reports. `life` rises with each start of this peer, provided that its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
 type Sampled = {
@@ -186,12 +189,12 @@ function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
 }
 
 /**
- * For a large mesh: measurements as exact as they are shown, which compress well, and of a mesh that is too large for them no links without
- * traffic.
+ * Makes a digest smaller for a large mesh. Rounds the measurements to the precision in which they are shown, so that
+ * they compress well. Drops links without traffic if the mesh has more than IDLE_LINKS_SITES_MAX sites.
  */
 export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: number): Digest {
   const share = (exact: number): number => Math.round(exact * 128) / 128
-  // A disk with little room must not seem to have none.
+  // Little free space is rounded more finely, so that the disk does not seem to have none.
   const room = (bytes: number): number => bytes - (bytes % (bytes < 2 ** 30 ? 2 ** 20 : 2 ** 28))
   const shown = links.filter(
     (link) => sites <= IDLE_LINKS_SITES_MAX || link.sentBytesPerS + link.receivedBytesPerS > 0,
@@ -211,7 +214,10 @@ export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: num
   }
 }
 
-/** What other sites learn at once when it changes. Loads, disks and links follow with the next digest, or when they are asked for. */
+/**
+ * Returns, as one string, the parts of a digest whose changes other sites must learn at once. Loads, disks and links
+ * follow with the next digest, or on request.
+ */
 export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...site }: Digest): string {
   const totals = [site.vmsRunning, site.vmsTotal, site.cpus, site.memoryMiB, site.memoryCommittedMiB]
   const machines = hosts.map((it) => [
@@ -236,7 +242,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
   )
 }
 
-/** Other sites show a disk that is full, nearly full, or full soon as a problem. */
+/** Returns whether a disk is full, nearly full, or will be full soon. Other sites show each of these as a problem. */
 const diskAlarms = (
   { diskFreeBytes = Infinity, diskTrend }: NonNullable<Digest['hosts']>[number],
   wallMs: number,
@@ -248,8 +254,9 @@ const diskAlarms = (
 ]
 
 /**
- * `safeAt` changes with each replica, and a reason with each attempt: that there is one is a fact. Other sites choose their advice by the
- * reason of a lasting fault of a copy, a late replica or a VM that is down, so its words are a fact too, without its figures.
+ * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
+ * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
+ * sites choose their advice by `why`. There its words count too, without its figures.
  */
 function withoutMeasures(this: Record<string, unknown>, key: string, value: unknown): unknown {
   if (key !== 'safeAt' && key !== 'why') return value
@@ -292,15 +299,15 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 
-/** What the digest needs besides the site's own records. */
+/** The observations that a digest needs besides the site's Raft state. */
 export type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
   readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'why' | keyof VmMarks>
-  /** It is 0 for a host that is silent. */
+  /** Returns the number of running guests on a host, or 0 for a silent host. */
   readonly running: (host: PeerId) => number
   readonly sampleOf: (peer: PeerId) => Sample | undefined
   readonly versions: string[]
-  /** Undefined while the site has a leader. */
+  /** The peers that the site's group misses while it has no leader. Undefined while it has a leader. */
   readonly missing: readonly PeerId[] | undefined
 }
 
@@ -395,7 +402,10 @@ export function ownDigest(
   }
 }
 
-/** The site's log has the names of its hosts, also while the mesh's is empty on this peer. */
+/**
+ * Returns a host's name. The site's log is tried first, because it has the names even while the mesh's log is empty on
+ * this peer.
+ */
 const nameOfHost = ({ mesh, site }: Agreement, host: PeerId): string =>
   site.state.hosts[host]?.name ??
   mesh.state.peers[host]?.name ??

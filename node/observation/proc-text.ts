@@ -7,14 +7,14 @@ export type CpuTimes = {
   readonly cpus: number
   readonly busy: number
   readonly all: number
-  /** For which the hypervisor of this machine let others run. */
+  /** The steal time, in which this machine's hypervisor ran other guests. */
   readonly stolen: number
   readonly bootMs: number
 }
 
 type Busy = Pick<CpuTimes, 'busy' | 'all'>
 
-/** /proc/stat: ticks since boot over all CPUs; waiting for disks counts as idle. */
+/** Parses /proc/stat into ticks since boot, summed over all CPUs. Waiting for disks counts as idle. */
 export function parseStat(text: string): CpuTimes {
   // Guest time, the last two columns, is part of user time already.
   const times = numbers(/^cpu +(.*)$/m.exec(text)?.[1] ?? '').slice(0, 8)
@@ -25,14 +25,14 @@ export function parseStat(text: string): CpuTimes {
   return { cpus, busy: all - idle - waiting, all, stolen, bootMs: bootSeconds * 1000 }
 }
 
-/** Share of busy time between two readings, 0..1; since boot when there is no earlier one. */
+/** Returns the share of busy time (0..1) between two readings, or since boot if there is no earlier reading. */
 export function loadBetween(before: Busy | undefined, now: Busy): number {
   const all = now.all - (before?.all ?? 0)
   const busy = now.busy - (before?.busy ?? 0)
   return all > 0 ? Math.min(1, Math.max(0, busy / all)) : 0
 }
 
-/** /proc/meminfo. Used memory is what is not available without swapping. */
+/** Parses /proc/meminfo. Memory counts as used if it is not available without swapping. */
 export function parseMemory(text: string): { totalBytes: number; usedBytes: number } {
   const bytes = (name: string): number | undefined => {
     const found = new RegExp(`^${name}: +(\\d+) kB$`, 'm').exec(text)?.[1]
@@ -43,13 +43,13 @@ export function parseMemory(text: string): { totalBytes: number; usedBytes: numb
   return { totalBytes: total, usedBytes: Math.max(0, total - available) }
 }
 
-/** /proc/loadavg: over 1, 5 and 15 minutes. */
+/** Parses /proc/loadavg into the averages over 1, 5 and 15 minutes. */
 export function parseLoad(text: string): number[] {
   const load = numbers(text).slice(0, 3)
   return load.length === 3 ? load : []
 }
 
-/** /proc/pressure/*: shares of the last 10 s. */
+/** Parses a file of /proc/pressure into the stalled shares of the last 10 s. */
 export function parsePressure(text: string): { some: number; full?: number } | undefined {
   const average = (which: string): number | undefined => {
     const found = new RegExp(`^${which} avg10=([\\d.]+)`, 'm').exec(text)?.[1]
@@ -63,7 +63,7 @@ export function parsePressure(text: string): { some: number; full?: number } | u
 /** Interfaces whose traffic stays on the machine, or is counted by another interface as well. */
 const INSIDE = /^(lo|veth|tap|tun|vnet|br-|br\d|virbr|docker|cni|flannel|cali|ifb|dummy|bond|team|wg|gwn)/
 
-/** /proc/net/dev: bytes since boot on external interfaces. */
+/** Parses /proc/net/dev into the bytes since boot on external interfaces. */
 export function parseNetwork(text: string): { receivedBytes: number; sentBytes: number } {
   let receivedBytes = 0
   let sentBytes = 0
@@ -77,11 +77,11 @@ export function parseNetwork(text: string): { receivedBytes: number; sentBytes: 
   return { receivedBytes, sentBytes }
 }
 
-/** Whole disks: a partition, an encrypted volume or a RAID repeats the traffic of its disk. */
+/** Matches only whole disks, because a partition, an encrypted volume or a RAID repeats the traffic of its disk. */
 const DISK = /^(?:[shv]d[a-z]+|xvd[a-z]+|nvme\d+n\d+|mmcblk\d+)$/
 const SECTOR_BYTES = 512
 
-/** /proc/diskstats: bytes since boot. */
+/** Parses /proc/diskstats into the bytes read and written since boot. */
 export function parseDisks(text: string): { diskReadBytes: number; diskWrittenBytes: number } {
   let [read, written] = [0, 0]
   for (const line of text.split('\n')) {
@@ -100,10 +100,10 @@ const numbers = (text: string): number[] =>
     .map(Number)
     .filter((each) => Number.isFinite(each) && each >= 0)
 
-/** TCP sockets in the state LISTEN, and UDP sockets without a peer, which have the state CLOSE. */
+/** The state codes of listening sockets: LISTEN for TCP, and CLOSE for UDP sockets without a peer. */
 const LISTENING = { tcp: '0A', udp: '07' } as const
 
-/** /proc/net/tcp and the like: addresses in hex, each 32 bits in the byte order of the machine. */
+/** Parses /proc/net/tcp and similar files. Their addresses are in hex, with each 32 bits in the machine's byte order. */
 export function parseListeners(text: string, protocol: 'tcp' | 'udp'): Listener[] {
   return text
     .split('\n')
@@ -116,7 +116,10 @@ export function parseListeners(text: string, protocol: 'tcp' | 'udp'): Listener[
     })
 }
 
-/** Empty for all addresses. An IPv6 socket for all of them takes the port on IPv4 as well. */
+/**
+ * Converts a hex address to IPv4 notation where possible, and the wildcard address to an empty string. An IPv6 wildcard
+ * socket takes the port on IPv4 as well.
+ */
 function ipv4Of(hex: string): string {
   if (/^0+$/.test(hex)) return ''
   const last = hex.slice(-8)

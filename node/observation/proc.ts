@@ -39,7 +39,7 @@ type Places = {
   readonly supplies?: string
 }
 
-/** `folder`: the data folder. `proc` and `supplies` are for tests. */
+/** Creates the HostFacts of this host. `folder` is the data folder; `proc` and `supplies` are for tests. */
 export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Places): HostFacts {
   let before: CpuTimes | undefined
   const read = (file: string): string => textOf(join(proc, file))
@@ -51,7 +51,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
       return { totalBytes: 0, freeBytes: 0 }
     }
   }
-  /** What both samples and the history have. */
+  /** Returns the values that both a sample and the history's counters contain. */
   const usage = () => {
     const memory = parseMemory(read('meminfo'))
     const { totalBytes, freeBytes } = disk()
@@ -113,7 +113,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
     capacity(): Capacity {
       const totalMiB = parseMemory(read('meminfo')).totalBytes / MIB
       const reservedMiB = Math.max(RESERVED_MEMORY_MIB, totalMiB * RESERVED_MEMORY_SHARE)
-      // Not the free space: existing VMs use a part of the capacity.
+      // The capacity is based on the total space, not the free space, because existing VMs count against it.
       const diskBytes = disk().totalBytes * (1 - RESERVED_DISK_SHARE)
       return {
         cpus: availableParallelism(),
@@ -124,7 +124,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
   }
 }
 
-/** Whether a battery of the machine discharges; that of a mouse has the scope `Device`. */
+/** Whether a battery of the machine is discharging. Batteries with the scope `Device`, such as a mouse's, do not count. */
 function isDischarging(supplies: string): boolean {
   const read = (supply: string, what: string): string => textOf(join(supplies, supply, what)).trim()
   try {

@@ -1,12 +1,14 @@
 /**
- * When a peer publishes a sample of itself to its site, and the leader of a site a digest to the mesh; and how both are cut to the size of a
- * frame. After a change they are published sooner, but not more often than a bound allows, however many changes there are.
+ * Decides when a peer publishes its sample to its site, and when a site's leader publishes the digest to the mesh. It
+ * also cuts both to the size of a frame. After a change they are published early, within a rate limit.
  *
- * Every digest goes to every peer of the mesh, so the sites share what a peer receives of them: DIGEST_BYTES_PER_S. A digest uses up its
- * site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next one follows after that. Changes
- * are published up to DIGESTS_AHEAD_MAX digests ahead. In a quiet mesh a digest that is due is published only if its facts have changed.
+ * Every digest goes to every peer of the mesh, so the sites share one bandwidth budget, DIGEST_BYTES_PER_S. A digest
+ * uses up its site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next
+ * digest follows after that. Changes may be published up to DIGESTS_AHEAD_MAX digests ahead of the share. In a quiet
+ * mesh, a digest that is due is published only if its facts have changed.
  *
- * A rollout waits for what its sites report, so the first digest with each result of a revision does not count against the share.
+ * A rollout waits for the reports of its sites, so the first digest with each result of a revision does not count
+ * against the share.
  */
 import type { Codec } from '../../protocols/codec.ts'
 import type { Dice } from '../../protocols/clock.ts'
@@ -28,29 +30,29 @@ import { RESULTS } from '../state/fleet-judge.ts'
 export type Schedule = {
   readonly sample: Beat
   readonly digest: Beat
-  /** By fleet and target revision: the results that were reported. */
+  /** The rollout results that were already reported, keyed by fleet and target revision. */
   results: ReadonlyMap<string, ReadonlySet<string>>
-  /** The next digest has a new one. */
+  /** Whether the next digest has a new rollout result. */
   hasResult: boolean
 }
 type Beat = {
   readonly periodMs: number
-  /** The shortest time between two of them. */
+  /** The shortest time between two publications. */
   readonly minMs: number
   lastMs: number
   nextMs: number
-  /** When the last change is published; Infinity: there is none. */
+  /** The time at which a pending change is to be published, or Infinity if no change is pending. */
   changeMs: number
-  /** Until when the digests so far have used up the share of the site. */
+  /** The time until which the digests so far have used up the site's share of the bandwidth. */
   paidMs: number
   spacingMs: number
   sequence: number
 }
 
 export type Event =
-  /** At least every HURRY_MS. `isLeader`: of its site's group. */
+  /** A tick comes at least every HURRY_MS. `isLeader` says whether this peer leads its site's group. */
   | { readonly kind: 'tick'; readonly nowMs: number; readonly isLeader: boolean }
-  /** The content has changed: of both, or of the digest alone. */
+  /** The content of the sample and the digest has changed, or with `only` that of the digest alone. */
   | { readonly kind: 'changed'; readonly nowMs: number; readonly only?: 'digest' }
   | {
       readonly kind: 'fleets'
@@ -63,7 +65,7 @@ export type Event =
 export type Effect = {
   readonly kind: 'sample' | 'digest'
   readonly sequence: number
-  /** Because of a change, before its time. */
+  /** Whether a change has made the report due before its regular time. */
   readonly early: boolean
 }
 
@@ -123,7 +125,7 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
     if (!isTime && event.nowMs < beat.changeMs) return []
     beat.lastMs = event.nowMs
     beat.changeMs = Infinity
-    // A digest whose content is the same after all does not delay the next one.
+    // An early digest may turn out unchanged and not be sent, so it does not delay the regular digest here.
     if (isTime || kind === 'sample') beat.nextMs = event.nowMs + varied(beat.periodMs, dice)
     return [{ kind, sequence: ++beat.sequence, early: !isTime }]
   })
@@ -131,31 +133,40 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
 
 const varied = (ms: number, dice: Dice): number => ms * (0.9 + 0.2 * dice())
 
-/** How often each peer receives a digest from its neighbours, and what gossip adds to it: a signature, a key and announcements. */
+/**
+ * The cost of gossip: the number of copies of a digest that each peer receives, and below it the bytes of the
+ * signature, key and announcements.
+ */
 const COPIES = 2.9
 const ENVELOPE_BYTES = 204
 const ANNOUNCED_BYTES = 120
 
-/** For how long a digest of so many bytes uses up a site's share. */
+/** Returns the time for which a digest of this size uses up its site's share of the bandwidth. */
 const spacingOf = (bytes: number, sites: number): number =>
   Math.min(
     DIGEST_MS_MAX,
     (1_000 * sites * ((bytes + ENVELOPE_BYTES) * COPIES + ANNOUNCED_BYTES)) / DIGEST_BYTES_PER_S,
   )
 
-/** Leaves out jobs, then VMs, until it fits: operators see all of them on this peer itself. */
+/**
+ * Encodes a sample, leaving out jobs and then VMs until it fits a frame. Operators can see all of them on this peer
+ * itself.
+ */
 export const frameOfSample = (full: Sample): Uint8Array =>
   fitting(sample, full, (each) =>
     each.jobs.length > 0 ? { ...each, jobs: fewer(each.jobs) } : { ...each, vms: fewer(each.vms) },
   )
 
-/** Leaves out VMs until it fits, then hosts. The counts stay. */
+/** Encodes a digest, leaving out VMs and then hosts until it fits a frame. The totals stay. */
 export const frameOfDigest = (full: Digest): Uint8Array =>
   fitting(digest, full, ({ hosts = [], ...each }) =>
     each.vms.length > 0 ? { ...each, hosts, vms: fewer(each.vms) } : { ...each, hosts: fewer(hosts) },
   )
 
-/** The frame, which names the time until the next one, and for how long it uses up the site's share. */
+/**
+ * Returns the compact frame of a digest, which includes the time until the next digest, and the time for which the
+ * frame uses up the site's share of the bandwidth.
+ */
 export function compactFrameOf(
   full: Digest,
   sites: number,

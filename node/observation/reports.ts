@@ -1,10 +1,11 @@
 /**
- * The newest sample of each peer of this site and the newest digest of each site, with the times at which they arrived. Bounded by the number
- * of known peers and sites: `retain` drops the others.
+ * Stores the newest sample of each peer of this site and the newest digest of each site, with their arrival times. The
+ * size is bounded by the number of known peers and sites, because `retain` drops all other reports.
  *
- * A report is newer if its author was started later, or else by its sequence number; a digest first by the term of its site's group. Older
- * reports, and those of peers that this copy of the mesh's log does not have yet, are ignored. A report about another peer or site than the
- * sender's is rejected, which costs the sender.
+ * Reports are ordered by the start time of their author, then by sequence number. Digests are first ordered by the term
+ * of their site's group. Older reports are ignored, and so are reports of peers that this copy of the mesh's log does
+ * not have yet. A report about another peer or site than the sender's is rejected, which lowers the sender's gossip
+ * score.
  */
 import type { Verdict } from '../../protocols/broadcast.ts'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -17,24 +18,24 @@ import { weightOf } from '../../protocols/rendezvous.ts'
 export type Reports = {
   readonly samples: Map<PeerId, Received<Sample>>
   readonly digests: Map<string, Received<Report>>
-  /** The digest before the newest, by site. */
+  /** The second newest digest of each site. */
   readonly earlierDigests: Map<string, Report>
-  /** Grows with each digest of a new version. */
+  /** A counter that rises whenever a new version of a digest is accepted. */
   changes: number
 }
-/** A digest as it arrived. A compact one is opened when it is first read. */
+/** A digest as it arrived. A compact digest is unpacked when it is first read. */
 type Report = Pick<Digest, 'author' | 'life' | 'sequence' | 'site' | 'term' | 'wallMs'> & {
   readonly everyMs: number
   readonly leaderless?: boolean
   readonly quiet?: boolean
   readonly frame?: Uint8Array
-  /** Undefined until it was opened; null if it cannot be read. */
+  /** The unpacked digest: undefined until it is first read, and null if it cannot be unpacked. */
   digest?: Digest | null
 }
 export type SeenDigest = {
   readonly digest: Digest
   readonly ageMs: number
-  /** What the site would have published since is missing. */
+  /** Whether the digest is outdated: a later digest should have arrived, and has not. */
   readonly stale: boolean
 }
 type Received<T> = { readonly value: T; readonly atMs: number }
@@ -42,7 +43,7 @@ type Received<T> = { readonly value: T; readonly atMs: number }
 type Arrival = {
   readonly from: PeerId
   readonly nowMs: number
-  /** Undefined for a peer that is not admitted. */
+  /** Returns a peer's site, or undefined for a peer that is not admitted. */
   readonly siteOf: (peer: PeerId) => string | undefined
 }
 
@@ -53,7 +54,7 @@ export const newReports = (): Reports => ({
   changes: 0,
 })
 
-/** Samples are only for the peers of their site. */
+/** Stores a sample if it is its author's newest. Rejects a sample of another site. */
 export function receiveSample(
   reports: Reports,
   sample: Sample,
@@ -70,17 +71,21 @@ export function receiveDigest(reports: Reports, digest: Digest, arrival: Arrival
   return receiveReport(reports, { ...head, digest }, arrival)
 }
 
-/** Of its author, who may have sent it a while ago: `arrival.nowMs` is when that was. */
+/**
+ * Stores a compact digest if it is its site's newest. For a forwarded digest, `arrival.from` is its author and
+ * `arrival.nowMs` the time at which the author sent it.
+ */
 export function receiveCompactDigest(reports: Reports, frame: Uint8Array, arrival: Arrival): Verdict {
   const { content: _, ...head } = compactDigest.decode(frame)
-  // A view would keep the buffer of many messages alive.
+  // Copy a frame that is a view, because it would keep the buffer of many messages alive.
   const own = frame.length === frame.buffer.byteLength ? frame : new Uint8Array(frame)
   return receiveReport(reports, { author: arrival.from, ...head, frame: own }, arrival)
 }
 
 function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verdict {
   const last = reports.digests.get(report.site)?.value
-  // A host that misses its leader may be the one that was cut off. The term then goes on, so the later of their digests counts.
+  // A host that reports a missing leader may itself have been cut off. The term then stays the same, so between its
+  // digest and the leader's, the later arrival wins.
   const isDisputed = (last?.leaderless ?? false) !== (report.leaderless ?? false)
   const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report, atMs: number): number[] => [
     term,
@@ -88,7 +93,7 @@ function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verd
     Number(leaderless ?? false),
     life,
     sequence,
-    // A fresh load comes under the number of the digest before it.
+    // A digest with refreshed load repeats the previous sequence number, so its wall time breaks the tie.
     quiet === true ? wallMs : 0,
   ]
   const verdict = keepNewest(reports.digests, report.site, report, arrival, order)
@@ -98,11 +103,14 @@ function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verd
   return verdict
 }
 
-/** The same on all peers that hold this digest, or a fresher load of it. */
+/**
+ * Returns a number that identifies a digest. It is the same on all peers that hold the digest, even with refreshed
+ * load.
+ */
 export const versionOf = ({ life, sequence, term }: Pick<Report, 'life' | 'sequence' | 'term'>): number =>
   weightOf(weightOf(life, sequence), term)
 
-/** Of the digests that can be forwarded, by site. */
+/** Returns the versions of the digests that can be forwarded, by site. */
 export const versionsOf = ({ digests }: Reports): Map<string, number> =>
   new Map(
     digests
@@ -138,7 +146,8 @@ function keepNewest<T extends Sample | Report>(
     const difference = compare(orderOf(report, nowMs), orderOf(last.value, last.atMs))
     // After a long silence lower numbers are accepted: the author's clock was set back, or its group was recovered.
     if (difference === 0 || (difference < 0 && nowMs - last.atMs < SILENCE_MS)) return 'ignore'
-    // A peer that has missed such a report must not bring back the one before it.
+    // Ignore a report that is much older than the stored report. A peer that missed a reset of the numbers could
+    // otherwise bring back the report from before the reset.
     if (last.atMs - nowMs >= SILENCE_MS) return 'ignore'
   }
   kept.set(key, { value: report, atMs: nowMs })
@@ -155,7 +164,7 @@ function compare(a: readonly number[], b: readonly number[]): number {
 
 type Some = { has(id: string): boolean }
 
-/** Drops the reports of all other peers and sites. */
+/** Drops all reports except those of the given peers and sites. */
 export function retain(reports: Reports, peers: Some, sites: Some): void {
   for (const peer of reports.samples.keys()) if (!peers.has(peer)) reports.samples.delete(peer)
   for (const all of [reports.digests, reports.earlierDigests])
@@ -165,7 +174,7 @@ export function retain(reports: Reports, peers: Some, sites: Some): void {
 type SampledVm = Sample['vms'][number]
 const indexes = new WeakMap<Sample, ReadonlyMap<VmId, SampledVm>>()
 
-/** The VMs that a sample names, by id: lists look up thousands. */
+/** Returns the VMs of a sample by id. The index is cached, because lists look up thousands of VMs. */
 export function vmsIn(sample: Sample): ReadonlyMap<VmId, SampledVm> {
   const index = indexes.get(sample) ?? new Map(sample.vms.map((vm) => [vm.id, vm]))
   indexes.set(sample, index)
@@ -192,18 +201,19 @@ export function digestOf(
   if (last === undefined || digest === undefined) return undefined
   const ageMs = nowMs - last.atMs
   const { author, everyMs, quiet } = last.value
-  // The digest of a peer that has gone is followed at once by that of the site's next leader, if there is one.
+  // If the author is gone, the site's next leader publishes at once. So an unreachable author means that a digest is
+  // missing.
   const isMissing = !isReachable(author) || (quiet !== true && ageMs > 3 * everyMs)
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }
 
-/** The epoch under which the site's digest before the newest names a VM, as printed. */
+/** Returns the printed epoch that the site's second newest digest has for a VM. */
 export function earlierEpoch({ earlierDigests }: Reports, site: string, vm: VmId): string | undefined {
   const earlier = earlierDigests.get(site)
   return earlier && open(earlier)?.vms.find(({ id }) => id === vm)?.epoch
 }
 
-/** Of these sites, those of which the next digest should have arrived, or the first. */
+/** Returns those of `sites` that have no digest here, or whose next digest should have arrived. */
 export const overdueSites = ({ digests }: Reports, sites: readonly string[], nowMs: number): string[] =>
   sites.filter((site) => {
     const last = digests.get(site)
@@ -212,7 +222,7 @@ export const overdueSites = ({ digests }: Reports, sites: readonly string[], now
 
 export type Forwarded = { readonly author: PeerId; readonly ageMs: number; readonly frame: Uint8Array }
 
-/** The digests of these sites, for a peer that has missed them. */
+/** Returns the stored digests of these sites, for a peer that has missed them. */
 export const forwardable = ({ digests }: Reports, sites: readonly string[], nowMs: number): Forwarded[] =>
   sites.flatMap((site) => {
     const { atMs = 0, value: { author, frame } = {} } = digests.get(site) ?? {}

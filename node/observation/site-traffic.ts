@@ -1,6 +1,7 @@
 /**
- * What this site has exchanged with other sites this month, and what the month will come to. Each host counts its own bytes and reports
- * them in its samples. Each also stores the reports of the others, so a host that is down or removed stays in the total. Reading sends nothing.
+ * Counts this site's traffic with other sites in the current month, and forecasts the month's total. Each host counts
+ * its own bytes and reports them in its samples. Each host also stores the other hosts' reports, so a host that is down
+ * or removed stays in the total. Reading the counts causes no traffic.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { answerOf, codec } from '../../protocols/codec.ts'
@@ -27,9 +28,9 @@ import { monthAt, type Months, newMonth, remainingMs, startOf, sum, turnTo } fro
 const TICK_MS = 10_000
 /** The counts are written after this time, or once they have grown by these bytes or by this share. A crash loses no more. */
 const UNSAVED = { ms: 15 * 60_000, bytes: 4e6, share: 0.1 }
-/** The last sample of a host that is down must not count in the next month too. */
+/** Older samples are ignored, so that the last sample of a host that is down does not count in the next month too. */
 const SAMPLE_AGE_MS_MAX = 60_000
-/** Of one row of the forecast, and the rows: room for later versions. */
+/** The limit on the rows of the stored forecast, and on the periods in each row. It leaves space for later releases. */
 const PERIODS_MAX = 256
 
 const counter = integer(0, 2 ** 53 - 1)
@@ -47,31 +48,31 @@ const stored = codec(
     lateMs: optional(counter),
     periods: list(record({ ms: counter, bytes: counter, ended: list(counter, PERIODS_MAX) }), PERIODS_MAX),
   }),
-  // Two months of the largest site.
+  // The size limit fits two months of the largest site.
   512 * 1024,
 )
 
 export type MonthTraffic = {
-  /** As 2027-01, in UTC. */
+  /** The month in UTC, such as 2027-01. */
   readonly month: string
-  /** Its first day, as 2027-01-15. */
+  /** The first day of the billing month, such as 2027-01-15. */
   readonly since: string
-  /** When the next one begins. */
+  /** The time at which the next billing month begins. */
   readonly endsMs: number
-  /** Of all hosts of the site. */
+  /** The bytes of all hosts of the site, by purpose. */
   readonly bytes: ByPurpose
   readonly totalBytes: number
   /** The total at the end of the month, if the site goes on as usual. Undefined in a host's first minutes. */
   readonly forecastBytes: number | undefined
-  /** The part of this host. */
+  /** The bytes of this host alone, by purpose. */
   readonly ownBytes: ByPurpose
 }
 
 type Ports = { readonly clock: Clock; readonly store: Store; readonly meter?: Meter }
 type Site = {
-  /** Without this one. */
+  /** Returns the site's hosts except this host. */
   hosts(): readonly PeerId[]
-  /** The day on which its months begin; the first by default. */
+  /** Returns the day on which the site's billing months begin. The default is the first. */
   billingDay?(): number
   sample(host: PeerId): { readonly sample: Pick<Sample, 'traffic'>; readonly ageMs: number } | undefined
 }
@@ -82,7 +83,7 @@ export class SiteTraffic {
   readonly #tasks: Tasks
   readonly #periods: Periods
   #months: Months
-  /** By how much the site's months begin after those of the calendar. */
+  /** The offset of the site's billing months from calendar months. */
   #lateMs: number
   #saved = { atMs: 0, bytes: 0 }
   #isStarted = false
@@ -144,7 +145,7 @@ export class SiteTraffic {
     addToPeriods(this.#periods, fresh, 0)
   }
 
-  /** For this host's sample. */
+  /** Returns this host's counts for its sample. */
   report(): NonNullable<Sample['traffic']> {
     const { month, own } = this.#months.current
     const bytesPerHour = usualBytesPerHour(this.#periods)
@@ -169,7 +170,7 @@ export class SiteTraffic {
     for (const host of hosts) this.#readSample(host)
   }
 
-  /** The counts so far stay, and belong to the month that is current by the new day. */
+  /** Adopts a changed billing day. The counts so far stay, and belong to the month that is current under the new day. */
   #followBillingDay(): void {
     const lateMs = ((this.#site.billingDay?.() ?? 1) - 1) * 24 * HOUR_MS
     if (lateMs === this.#lateMs) return
@@ -184,11 +185,12 @@ export class SiteTraffic {
     const { month, others } = this.#months.current
     const seen = this.#site.sample(host)
     const report = seen !== undefined && seen.ageMs <= SAMPLE_AGE_MS_MAX ? seen.sample.traffic : undefined
-    // Hosts do not begin a month at the same moment. One that is further off has a wrong clock, and its bytes count.
+    // Skip a report for an adjacent month, because hosts do not begin a month at the same moment. A host that is
+    // further off has a wrong clock, and its bytes count.
     if (report === undefined || Math.abs(report.month - month) === 1) return
     const known = others[host]?.bytes
     if (known === undefined && Object.keys(others).length >= SITE_PEERS_MAX) return
-    // A host reports less after a crash.
+    // Keep the higher count, because a host reports less after a crash.
     const bytes = PURPOSES.map((_, at) => Math.max(report.bytes[at] ?? 0, known?.[at] ?? 0))
     others[host] = { bytes, bytesPerHour: report.bytesPerHour ?? 0 }
   }
@@ -198,7 +200,7 @@ export class SiteTraffic {
     return named(Object.values(others).reduce((all, { bytes }) => sum(all, bytes), own))
   }
 
-  /** Not synced, and not repeated after a failure: the next write has all counts again. */
+  /** Writes the counts. The write is neither synced nor retried, because the next write has all counts again. */
   #save(): void {
     const { clock, store } = this.#ports
     this.#saved = { atMs: clock.nowMs(), bytes: totalOf(this.#siteBytes()) }

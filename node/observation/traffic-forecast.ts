@@ -1,6 +1,6 @@
 /**
- * How much a host usually exchanges with other sites: the median of its last periods, so that what happens once is not taken for a habit.
- * Periods are measured in the time that the peer runs, and need no wall clock.
+ * Estimates a host's usual traffic with other sites. It takes the median of the last periods, so that a one-off
+ * transfer does not count as usual. Periods are measured in the peer's running time, and need no wall clock.
  */
 import { type ByPurpose, type Purpose, PURPOSES } from '../../protocols/traffic.ts'
 
@@ -13,8 +13,9 @@ const ORDERED: readonly Purpose[] = ['moves', 'images']
 const STEADY = PURPOSES.filter((each) => !SCHEDULED.includes(each) && !ORDERED.includes(each))
 
 /**
- * For each set of purposes, the last row that has the periods that it `needs` gives the rate. Longer periods also catch what is rare. A
- * first replica takes hours, and a move may reach into a second day: those rows need more than twice as long.
+ * For each set of purposes, the rate comes from the last row that has at least `needs` complete periods. Longer periods
+ * also catch rare traffic. A first replica takes hours, and a move may reach into a second day, so their rows need more
+ * than twice that long.
  */
 const ROWS = [
   { purposes: STEADY, periodMs: MINUTE_MS, needs: 2, keeps: 30 },
@@ -25,10 +26,10 @@ const ROWS = [
   { purposes: ORDERED, periodMs: DAY_MS, needs: 5, keeps: 7 },
 ] as const
 
-/** For each row: the period in progress, and the bytes of those that have ended. */
+/** For each of ROWS, the period in progress and the bytes of the periods that have ended. */
 export type Periods = { ms: number; bytes: number; ended: number[] }[]
 
-/** Adds what was exchanged in the last `ms`, which divides a minute. */
+/** Adds the bytes that were exchanged in the last `ms`, which must divide a minute evenly. */
 export function addToPeriods(periods: Periods, bytes: ByPurpose, ms: number): void {
   for (const [at, { purposes, periodMs, keeps }] of ROWS.entries()) {
     const period = (periods[at] ??= { ms: 0, bytes: 0, ended: [] })
@@ -39,7 +40,7 @@ export function addToPeriods(periods: Periods, bytes: ByPurpose, ms: number): vo
   }
 }
 
-/** Undefined in a host's first minutes. */
+/** Returns the host's usual traffic per hour, or undefined in its first minutes. */
 export function usualBytesPerHour(periods: Periods): number | undefined {
   const rates = new Map<readonly Purpose[], number>()
   for (const [at, { purposes, periodMs, needs }] of ROWS.entries()) {

@@ -1,5 +1,5 @@
 /**
- * In which month bytes count. Months are those of UTC, numbered from January 1970.
+ * Decides in which month traffic is counted. Months are those of UTC, numbered from January 1970.
  *
  * Invariant: a clock that is wrong for a while, and then set right, erases nothing of the month's counts.
  */
@@ -7,19 +7,19 @@ import type { PeerId } from '../../protocols/ids.ts'
 
 export type Month = {
   month: number
-  /** For how long this peer has run in it. */
+  /** The time for which this peer has run in the month. */
   ranMs: number
   /** The bytes of this host, in the order of PURPOSES. */
   own: number[]
-  /** Those of the site's other hosts, as last reported. */
+  /** The bytes of the site's other hosts, as last reported. */
   others: Record<PeerId, { bytes: number[]; bytesPerHour?: number }>
 }
-/** `left`: the month that was current before, in case the clock returns to it. */
+/** The current month and, in `left`, the month that was current before, in case the clock returns to it. */
 export type Months = { current: Month; left?: Month }
 
 const MONTH_MS_MAX = 31 * 86_400_000
 
-/** Makes the month current that fits a clock which shows `month`. */
+/** Switches the current month when the clock shows `month`, allowing for a wrong clock. */
 export function turnTo(months: Months, month: number): Months {
   const { current, left } = months
   if (month === current.month) return months
@@ -29,7 +29,8 @@ export function turnTo(months: Months, month: number): Months {
       current: month === left.month ? { ...left, own: sum(left.own, current.own) } : { ...current, month },
     }
   if (month === left?.month) return { current: left, left: current }
-  // A host without a battery boots in the past. If its clock stays there, the month still ends.
+  // A host without a clock battery boots in the past, so keep the current month. If the clock stays wrong, the month
+  // ends after 31 days of running.
   if (month < current.month && current.ranMs < MONTH_MS_MAX) return months
   return { current: newMonth(month), left: current }
 }
@@ -43,7 +44,10 @@ export function monthAt(wallMs: number): number {
 
 export const startOf = (month: number): number => Date.UTC(1970, month)
 
-/** By the clock while that is inside the month, else by how long the peer has run. */
+/**
+ * Returns the time left in the month: by the wall clock if that is inside the month, and otherwise by the peer's
+ * running time.
+ */
 export function remainingMs({ month, ranMs }: Month, wallMs: number): number {
   return Math.max(0, startOf(month + 1) - (monthAt(wallMs) === month ? wallMs : startOf(month) + ranMs))
 }

@@ -1,4 +1,4 @@
-/** What lists need of a VM besides its record, and totals of many. */
+/** Derives the facts that lists show of a VM besides its record, and the totals of a site. */
 import { type PeerId, ulidOfVm, type VmId } from '../../protocols/ids.ts'
 import { timeOfUlid } from '../base/ulid.ts'
 import type { SiteState } from '../state/site.ts'
@@ -7,10 +7,13 @@ import { agreedSpec } from '../state/vm-spec.ts'
 
 type Stored = { readonly spec: string }
 
-/** The time in its ULID: by the clock of the peer that created it. */
+/** Returns the creation time in the VM's ULID, which comes from the clock of the peer that created the VM. */
 export const createdAt = (vm: VmId): string => timeOfUlid(ulidOfVm(vm))
 
-/** Of a site. Committed is what VMs, moves and reservations take up of its hosts, as for placement (state/site.ts). */
+/**
+ * Returns a site's CPUs and memory. The committed memory is what VMs, moves and reservations take up on its hosts, as
+ * placement counts it (state/site.ts).
+ */
 export function totalsOf({ hosts, reservations, vms }: SiteState): {
   cpus: number
   memoryMiB: number

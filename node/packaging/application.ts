@@ -1,7 +1,8 @@
 /**
- * Makes the folder that every package of Godwit contains: the sources as JavaScript, because Node strips no types below a
- * node_modules folder, and the npm packages that they import, because `overrides` act only in a checkout. The bundle is made of
- * both; threads and the simulator run the files. It needs no install script and no registry.
+ * Makes the folder that every package of Godwit contains. It has the sources as JavaScript, because Node strips no
+ * types below a node_modules folder. It also has the npm packages that the sources import, because `overrides` act only
+ * in a checkout. The bundle is made of both, while threads and the simulator run the unbundled files. The folder needs
+ * no install script and no registry.
  */
 import assert from 'node:assert/strict'
 import { copyFileSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -13,11 +14,11 @@ import { BUILT_PAGES } from './pages.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 
 const FOLDERS = '{protocols,storage,migration,node,simulator}'
-/** What belongs to a checkout only, as the sources of the pages do. */
+/** Matches the files that only a checkout needs, such as the sources of the web pages. */
 const LEFT_OUT = /^node\/(packaging\/|setup\.mjs$|(endpoints\/status|cli\/ui)\/page\/)/
 const COMPILED = /\.(ts|js|mjs)$/
 
-/** @param archs Machines whose native libraries it contains. */
+/** @param archs The architectures whose native libraries the folder gets. */
 export function makeApplication(folder: string, archs: readonly Arch[]): void {
   rmSync(folder, { recursive: true, force: true })
   run('tsc', ['-p', join(import.meta.dirname, 'tsconfig.json'), '--outDir', folder])
@@ -37,7 +38,7 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
   run(process.execPath, [join(import.meta.dirname, 'bundler.ts'), folder])
 }
 
-/** The npm packages that the product imports, in a checkout or compiled. */
+/** Returns the npm packages that the product imports. `folder` is a checkout or the compiled application. */
 export function importedBy(folder: string): string[] {
   const names = new Set<string>()
   for (const file of globSync(`${FOLDERS}/**/*.{js,ts}`, { cwd: folder, exclude: ['node/packaging/**'] })) {

@@ -1,6 +1,6 @@
 /**
- * `node bundler.ts [FOLDER]`: makes the bundle that node/bundle.js runs, for this checkout or for the package in a folder. What the sources load
- * with `import()` stays a module of its own, and is loaded as late.
+ * `node bundler.ts [FOLDER]`: makes the bundle that node/bundle.js runs, for this checkout or for the package in a
+ * folder. Code that the sources load with `import()` stays a separate module, and is still loaded on demand.
  */
 import {
   accessSync,
@@ -20,13 +20,16 @@ import { CACHED, type Index, PACKAGED, stampOf } from '../bundle.js'
 import { PROJECT } from './project.ts'
 import { BUILT_PAGES, PAGE_SOURCES } from './pages.ts'
 
-/** Packages that look for native libraries beside their files. */
+/** Packages that are not bundled because they look for native libraries beside their files. */
 const NATIVE = ['classic-level', 'msgpackr-extract']
-/** Packages that few hosts load, and that would only make the build slower. */
+/** Packages that are not bundled because few hosts load them, and they would slow down the build. */
 const RARE = ['aws4', 'cli-table3', 'nodemailer', 'socks', 'webtorrent', 'ws']
 /** Tables of packages that Godwit never reads, and that every peer would load: zod's translations, and the keys for kad-dht's refresh. */
 const UNUSED = /\/zod\/v4\/locales\/index\.js$|\/kad-dht\/.*\/generated-prefix-list\.js$/
-/** What a bundle depends on besides the sources in it. npm writes the last one whenever it changes a package. */
+/**
+ * The files besides the sources whose change makes a bundle stale. npm writes .package-lock.json whenever it changes a
+ * package.
+ */
 const TOOLS = [
   'node/bundle.js',
   'node/packaging/bundler.ts',
@@ -34,7 +37,7 @@ const TOOLS = [
   'package.json',
   'node_modules/.package-lock.json',
 ]
-/** For CommonJS packages. */
+/** Defines `require` in each module of the bundle, for CommonJS packages. */
 const REQUIRE = `const require=(id)=>process.getBuiltinModule(id)??process.getBuiltinModule('module').createRequire(import.meta.url)(id);`
 
 /** @param folder Has the compiled sources and their packages. */
@@ -43,7 +46,7 @@ async function bundlePackage(folder: string): Promise<void> {
 }
 
 async function bundleCheckout(): Promise<void> {
-  // Fails before the work, which each start of a peer would repeat.
+  // Fail early if the bundle cannot be written. Otherwise each start of a peer would build it in vain.
   accessSync(join(PROJECT, 'node_modules'), constants.W_OK)
   const sources: Index['sources'] = []
   const note = (path: string): void => void sources.push([path, stampOf(join(PROJECT, path))])
@@ -68,9 +71,9 @@ async function modulesOf(root: string, entry: string, willRead: (path: string) =
     mainFields: ['module', 'main'],
     external: [...NATIVE, ...RARE],
     banner: { js: REQUIRE },
-    // Names stay, for stack traces.
+    // Names are not minified, so that stack traces stay readable.
     minifyWhitespace: true,
-    // They are in the folders of the packages.
+    // The licences are in the folders of the packages, so the bundle omits them.
     legalComments: 'none',
     logLevel: 'silent',
     plugins: [ownSources(root, willRead), unusedTables, latePackages, builtins],
@@ -78,7 +81,10 @@ async function modulesOf(root: string, entry: string, willRead: (path: string) =
   return outputFiles.map(({ path, text }) => ({ name: `godwit:/${basename(path)}`, text: ascii(text) }))
 }
 
-/** A source finds scripts, threads and pages beside its own file, so `import.meta` stays that of the file. */
+/**
+ * The plugin that loads Godwit's sources. It keeps `import.meta` pointing at the source file, because a source finds
+ * scripts, threads and pages beside itself.
+ */
 const ownSources = (root: string, willRead: (path: string) => void): Plugin => ({
   name: 'own sources',
   setup(bundler) {
@@ -96,7 +102,7 @@ const ownSources = (root: string, willRead: (path: string) => void): Plugin => (
       }
       const contents = readFileSync(path, 'utf8')
         .replaceAll(/import\.meta\.(\w+)/g, (text, key: string) => meta[key] ?? text)
-        // The same object, but only in this form are its unused parts left out.
+        // Both imports give the same object, but esbuild tree-shakes zod only with a namespace import.
         .replace(/^import \{ z \} from/m, 'import * as z from')
       return { contents, loader: 'default' }
     })
@@ -108,7 +114,10 @@ const unusedTables: Plugin = {
   setup: (bundler) => bundler.onLoad({ filter: UNUSED }, () => ({ contents: 'export default undefined' })),
 }
 
-/** From `import()` of a CommonJS package esbuild gives only the default export. This adds the names that Node gives. */
+/**
+ * For `import()` of a CommonJS package, esbuild gives only the default export. This plugin adds the named exports that
+ * Node would give.
+ */
 const latePackages: Plugin = {
   name: 'late packages',
   setup(bundler) {
@@ -124,7 +133,10 @@ const latePackages: Plugin = {
   },
 }
 
-/** `import` of one of Node's modules reads all its lazy properties, which for node:http loads a second HTTP client. `require` does not. */
+/**
+ * This plugin loads Node's modules as `require` does. `import` reads all lazy properties of a module, which for
+ * node:http loads a second HTTP client.
+ */
 const builtins: Plugin = {
   name: 'builtins',
   setup(bundler) {
@@ -143,11 +155,14 @@ const builtins: Plugin = {
   },
 }
 
-/** V8 keeps the text of each module, with two bytes for every character if one needs them. esbuild leaves some in regular expressions. */
+/**
+ * Escapes the non-ASCII characters that esbuild leaves in regular expressions. V8 keeps each module's text in memory,
+ * with two bytes for every character if any character needs two.
+ */
 const ascii = (text: string): string =>
   text.replaceAll(/[\u0080-\uffff]/g, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`)
 
-/** Whole or not at all: several peers may start at once, and the power may fail. */
+/** Writes the bundle atomically, because several peers may start at once, and the power may fail. */
 function write(path: string, modules: readonly Module[], sources: Index['sources']): void {
   const index: Index = { modules: [], sources }
   let start = 0

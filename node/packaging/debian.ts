@@ -23,11 +23,11 @@ export const DEBIAN_ARCH: Readonly<Record<Arch, string>> = { x64: 'amd64', arm64
 const TRIPLET: Readonly<Record<Arch, string>> = { x64: 'x86_64-linux-gnu', arm64: 'aarch64-linux-gnu' }
 
 const HOME = 'usr/lib/godwit'
-/** Link to the folder of the newest version, which debian/versions.sh makes of HOME. */
+/** The link to the folder of the newest version. debian/versions.sh makes that folder from HOME. */
 const CURRENT = 'usr/lib/godwit-versions/current'
 const UPDATER = 'godwit-upgrade.service'
 const DEBIAN = join(import.meta.dirname, 'debian')
-/** Without programs that every Debian has. Guests are x86 machines on every host. */
+/** The dependencies on every architecture, except programs that every Debian has. GUESTS adds the QEMU that runs guests. */
 const DEPENDS = [
   'adduser',
   'debconf (>= 0.5) | debconf-2.0',
@@ -40,7 +40,10 @@ const DEPENDS = [
   // Proxmox's QEMU conflicts with both of Debian's packages, and has their programs.
   'qemu-utils | pve-qemu-kvm',
 ]
-/** QEMU and UEFI firmware for the host's own architecture. The last choice keeps apt from removing the QEMU of guests that an arm64 host emulates. */
+/**
+ * QEMU and UEFI firmware for the host's own architecture. The last alternative for arm64 keeps apt from removing the
+ * QEMU of guests that an arm64 host emulates.
+ */
 const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; suggests: string }>> = {
   x64: {
     depends: 'qemu-system-x86 (>= 1:7.2) | pve-qemu-kvm (>= 7.2)',
@@ -53,7 +56,7 @@ const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; sugge
     suggests: 'ovmf',
   },
 }
-/** Packed images, and containers. */
+/** The programs that compressed images and containers need. */
 const RECOMMENDS = [
   'busybox | busybox-static',
   'bzip2',
@@ -70,8 +73,10 @@ const RECOMMENDS = [
 ]
 
 /**
- * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.
- * @returns The file.
+ * Builds the Debian package for an architecture.
+ *
+ * @param packing Options of dpkg-deb. xz takes two minutes of CPU, and is a fifth smaller than zstd.
+ * @returns The path of the package.
  */
 export function makeDebianPackage(arch: Arch, into: string, packing: readonly string[]): string {
   const version = debianVersion()
@@ -84,10 +89,10 @@ export function makeDebianPackage(arch: Arch, into: string, packing: readonly st
   writeFileSync(join(control, 'control'), controlFile(arch, version, kibibytes(root)))
   for (const name of ['postinst', 'prerm', 'postrm', 'templates'])
     copy(join(DEBIAN, name), join(control, name), name === 'templates' ? 0o644 : 0o755)
-  // Whatever umask it is built under.
+  // Make the modes independent of the builder's umask.
   run('chmod', ['-R', 'u=rwX,go=rX', root])
   const file = join(into, `godwit_${version}_${DEBIAN_ARCH[arch]}.deb`)
-  // With that time for every file, two builds of one commit give the same bytes.
+  // Every file gets the commit's time, so that two builds of one commit give the same bytes.
   const env = { ...process.env, SOURCE_DATE_EPOCH: String(sourceSeconds()) }
   run('find', [root, '-exec', 'touch', '--no-dereference', `--date=@${env.SOURCE_DATE_EPOCH}`, '{}', '+'])
   run('dpkg-deb', ['--root-owner-group', ...packing, '--build', root, file], { env })
@@ -108,7 +113,7 @@ function fill(root: string, arch: Arch): void {
   chmodSync(command, 0o755)
   link(`/${CURRENT}/node/godwit.js`, join(root, 'usr/bin/godwit'))
   copy(join(DEBIAN, 'versions.sh'), join(home, 'versions.sh'), 0o755)
-  // Where the launcher keeps compiled code.
+  // The launcher caches compiled code in this folder.
   mkdirSync(join(root, 'var/cache/godwit'), { recursive: true })
   link('/var/cache/godwit', join(home, 'node_modules/.cache'))
 
@@ -138,20 +143,23 @@ It contains Node.js, whose licence, and those of the libraries in it, are in /${
 and npm packages: /${HOME}/THIRD-PARTY-LICENSES lists them with their licences.
 `
 
-/** Symbols for debuggers take 17 MiB. A package is complete with them, too. */
+/** Strips the debug symbols, which take 17 MiB. Without a suitable tool it only warns, because the package still works. */
 function strip(file: string, arch: Arch): void {
   const own = process.arch === arch ? ['strip'] : []
   for (const tool of [`${TRIPLET[arch]}-strip`, 'llvm-strip', ...own]) {
     try {
       return void run(tool, ['--strip-all', file])
     } catch {
-      // Not installed, or made for other processors.
+      // The tool is not installed, or is for another architecture, so try the next.
     }
   }
   process.stderr.write(`package: no strip for ${arch}, so the package is 17 MiB larger (apt install llvm)\n`)
 }
 
-/** Later commits have higher versions, and a release is higher than the commits before it. */
+/**
+ * Returns the package's version. Later commits have higher versions, and a release is higher than the commits before
+ * it.
+ */
 function debianVersion(): string {
   const { version } = about()
   if (!isCheckout() || git('tag', '--points-at', 'HEAD', `v${version}`) !== '') return version
@@ -162,7 +170,7 @@ function debianVersion(): string {
 const isCheckout = (): boolean => existsSync(join(PROJECT, '.git'))
 const git = (...args: string[]): string => run('git', args).trim()
 
-/** The time of the commit. A source archive gives it to all its files. */
+/** Returns the time of the commit. In a source archive, every file has that time. */
 function sourceSeconds(): number {
   const given = process.env['SOURCE_DATE_EPOCH'] || (isCheckout() && git('log', '-1', '--format=%ct'))
   return Math.floor(given ? Number(given) : lstatSync(join(PROJECT, 'package.json')).mtimeMs / 1_000)
@@ -200,7 +208,7 @@ const checksums = (root: string): string =>
     )
     .join('')
 
-/** As dpkg-gencontrol counts. What `du` says depends on the file system. */
+/** Returns the installed size as dpkg-gencontrol counts it. The result of `du` would depend on the file system. */
 const kibibytes = (root: string): number =>
   filesOf(root).reduce((sum, file) => sum + Math.ceil(lstatSync(join(root, file)).size / 1024), 0)
 

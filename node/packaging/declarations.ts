@@ -13,14 +13,14 @@ const OPTIONS = [
   '--target',
   'esnext',
 ]
-/** A program has its own. */
+/** Matches the types of Node and TypeScript, which are left out because a program that uses the client has its own. */
 const OF_PLATFORM = /node_modules\/(@types|@typescript|typescript|undici-types)\//
 
 export function addDeclarations(application: string): void {
-  // In the checkout, where the compiler finds the types of packages.
+  // The declarations are emitted inside the checkout, where the compiler finds the types of packages.
   const all = join(PROJECT, 'dist/types')
   const emit = ['--declaration', '--emitDeclarationOnly', '--noCheck', '--types', 'node']
-  // The client's code reaches most of the sources, and its types only these.
+  // The client's code imports most of the sources, but its types need only these files.
   for (const files of [
     ['--noResolve', `${CLIENT}.ts`],
     ['node/rpc/operations.ts', 'node/endpoints/control/envelope.ts'],

@@ -1,16 +1,17 @@
 /**
- * What a host does for the volumes of its site (node/state/volumes.ts):
+ * Does a host's work for the volumes of its site (node/state/volumes.ts). A volume's holder is the VM that it is
+ * attached to. To shelve a volume is to store its whole image on this host and to record it on the shelf (shelf.ts).
  *
- *   it has made the disk of one that is attaching        commit that
- *   one is leaving a VM here, and no guest has it        capture ─▶ shelve ─▶ commit; only then may the disk go
- *   one was lost with a VM whose disks it has kept       the same, from the point of that copy; also as its standby
- *   a recovered log lacks one of those in a kept point   shelve it under the old generation; the last row adds it
- *   one has no host, or its host drains or will sleep    fetch ─▶ shelve ─▶ commit, if it is this host's turn
- *   this host is the second for a free one               fetch ─▶ shelve; commit only when the first host is removed
- *   the log has no use for one on its shelf              drop it, or present it to a log that was recovered since
+ *   this host has made the disk of an attaching volume     commit the attachment
+ *   a volume is leaving a VM here, and no guest uses it    capture ─▶ shelve ─▶ commit; only then may the disk go
+ *   a volume was lost with a VM whose disks are kept here  the same, from the point of that copy; also as the VM's standby
+ *   a recovered log lacks a volume of a kept point         shelve it under the old generation; the last row adds it
+ *   a volume has no host, or its host drains or will sleep fetch ─▶ shelve ─▶ commit, if it is this host's turn
+ *   this host is the second host of a free volume          fetch ─▶ shelve; commit only when the first host is removed
+ *   the log has no use for a volume on the shelf           drop it, or present it to a log that was recovered since
  *
- * Invariant: before the log names this host for an image, all of it is in the store, and a synced record on the shelf refers to it. So it
- * outlasts a log that is replayed or lost. No start of a guest waits for a commit.
+ * Invariant: before the log names this host for an image, the whole image is in the store, and a synced record on the
+ * shelf refers to it. So the image outlasts a log that is replayed or lost. No start of a guest waits for a commit.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { type DiskImage, type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
@@ -68,23 +69,32 @@ type Ports = {
   readonly reaches: (peer: PeerId) => boolean
   readonly isBlocked: () => boolean
   readonly hasTakenCopy: (vm: VmId) => boolean
-  /** Its disks came with a replaced data folder, and may be old. */
+  /** Whether the VM's disks came with a replaced data folder, and so may be outdated. */
   readonly isUnconfirmed: (vm: VmId) => boolean
-  /** Ends once this peer has applied all that the site has committed. */
+  /** Waits until this peer has applied all entries that the site has committed. */
   readonly catchUp: () => Routine
 }
 
 type Chore = readonly [volume: string, work: () => Routine<unknown>]
 type Holder = { readonly vm: VmId; readonly epoch: Epoch }
 
-/** After failures in a row. Each attempt may read a whole disk. */
+/** The shortest and longest backoff after consecutive failures. Each attempt may read a whole disk. */
 const RETRY_MS = [1_000, 60_000] as const
-/** A large volume does not hold up a small one, and a drain does not start all downloads at once. */
+/**
+ * The number of volumes that are worked on at once. A large volume should not hold up a small one, and a drain should
+ * not start all downloads together.
+ */
 const AT_ONCE = 4
-/** No change announces a new kept point, or that a host has fallen silent. */
+/**
+ * The interval of polling for work. No state change announces a new kept recovery point, or that a host has stopped
+ * answering.
+ */
 const LOOK_MS = 2_000
 
-/** The pass with the empty key reads all specs, which is too slow for `due`. Each volume that it chooses gets a pass of its own. */
+/**
+ * The loop that works on volumes. The pass with the empty key chooses the volumes by reading all specs, which is too
+ * slow for `due`. Each chosen volume gets a pass of its own.
+ */
 export const VOLUME_CHORES: Loop<{ volumes: HostVolumes }> = {
   name: 'volume-chores',
   on: 'every-peer',
@@ -112,12 +122,12 @@ export class HostVolumes {
       .map(({ image, volume }) => ({ kind: 'volume', name: volume.name, images: [image] }))
   }
 
-  /** Why the last attempt for it has failed. */
+  /** Returns why the last attempt to work on the volume has failed. */
   whyStuck(name: string): string | undefined {
     return this.#failures.get(name)?.why
   }
 
-  /** Whether a guest here may write to the slot. */
+  /** Whether the VM's guest on this host may write to the disk in the slot. */
   isInUse(vm: VmId, slot: number): boolean {
     const machine = this.#ports.vms.machineOf(vm)
     if (machine?.spec === undefined) return machine !== undefined
@@ -149,7 +159,7 @@ export class HostVolumes {
       if (outcome.ok || ['BUSY', 'VOLUME_REFUSED'].includes(outcome.failure.code))
         return void this.#failures.set(volume, { count: 0, untilMs: clock.nowMs() + RETRY_MS[0], why: '' })
       const why = describeFailure(outcome.failure)
-      // One failure is often only an election.
+      // A single failure is often caused by an election, so only the third is recorded.
       if (count === 2) events.record('volume-stuck', { volume, why })
       const untilMs = clock.nowMs() + backoffMs(...RETRY_MS, count)
       this.#failures.set(volume, { count: count + 1, untilMs, why })
@@ -200,7 +210,8 @@ export class HostVolumes {
     const { content, host, lostWith, name } = record
     if (lostWith !== undefined) {
       const point = this.#keptPoint(lostWith, name)
-      // The VM's host may have written more than its standby has.
+      // The VM's host may have written more than the standby has, so the standby is the source only while the host is
+      // unreachable.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
       const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
       return found ? [[name, () => this.#release(lostWith, record, found)]] : []
@@ -221,11 +232,11 @@ export class HostVolumes {
       yield* this.#shelve(record, content, { isSecond: true })
   }
 
-  /** Shelves a free volume, and has the log name this host for it. */
+  /** Stores a free volume on this host, and proposes this host as the volume's host. */
   *#keep(record: VolumeRecord, content: DiskImage): Routine {
     const { agreement, catchUp, self } = this.#ports
     const { host, name } = record
-    // A log that is being replayed names images that are long gone.
+    // Catch up first, because a log that is being replayed names images that are long gone.
     yield* catchUp()
     if (recordNamed(agreement.site.state, name) !== record) return
     yield* this.#shelve(record, content)
@@ -235,8 +246,9 @@ export class HostVolumes {
   }
 
   /**
-   * A forced failover may continue from a copy of the log that is older than a volume. The disks that this host has kept still have its
-   * data, so it is added as a free volume. The point is then marked, so that a volume which an operator deletes later is not added again.
+   * Returns the work of salvaging volumes from a kept copy. A forced failover may continue from a copy of the log that
+   * is older than a volume. The disks that this host has kept still have the volume's data, so the volume is added as a
+   * free volume. The point is then marked, so that a volume which an operator deletes later is not added again.
    */
   #forKept(kept: Holding): Chore[] {
     const { point } = kept
@@ -262,9 +274,9 @@ export class HostVolumes {
   }
 
   /**
-   * Finds the recovery point of the VM's last disks on this host. A restore raises the epoch in the log first. If the host went down
-   * before it replaced the disks, their point has the previous epoch. It has a later one if the log was recovered from a copy that
-   * lacks a restore.
+   * Finds the recovery point of the VM's last disks on this host. A restore raises the epoch in the log first. If the
+   * host went down before it replaced the disks, their point has the previous epoch. The point has a later epoch if the
+   * log was recovered from a copy that lacks a restore.
    */
   #keptPoint({ epoch, vm }: Holder, volume: string): Point | undefined {
     const { holdings, vms } = this.#ports
@@ -284,7 +296,10 @@ export class HostVolumes {
       ?.point
   }
 
-  /** Two hosts that disagree both fetch it, and the log takes one. */
+  /**
+   * Whether this host should take over the free volume. If two hosts both think so, both fetch the volume, and the log
+   * accepts one of them.
+   */
   #isNextHost({ host }: VolumeRecord): boolean {
     const { agreement, reaches, self } = this.#ports
     if (host !== undefined && (this.#stays(host) || isRemoved(agreement.mesh.state, host) || !reaches(host)))
@@ -296,7 +311,7 @@ export class HostVolumes {
     return host !== undefined && this.#hostsByDisk().find((id) => id !== host) === this.#ports.self
   }
 
-  /** Those that can keep a volume, the largest first. */
+  /** Returns the hosts that can store a volume, the host with the largest disk first. */
   #hostsByDisk(): PeerId[] {
     return Object.values(this.#ports.agreement.site.state.hosts)
       .filter((each) => !isWitness(each) && this.#stays(each.id))
@@ -337,7 +352,10 @@ export class HostVolumes {
     yield* proposeSite(this.#ports, { ...command, ...(stored && { stored }) })
   }
 
-  /** The download completes an image that was captured too: a capture stores only what the guest has changed. */
+  /**
+   * Downloads a volume's image and records it on the shelf. An image that was captured here needs the download too,
+   * because a capture stores only what the guest has changed.
+   */
   *#shelve(
     { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
     content: DiskImage,
@@ -354,7 +372,10 @@ export class HostVolumes {
     return volume
   }
 
-  /** Also while a command that names this host may still be committed. */
+  /**
+   * Whether this host must keep a shelved image. That includes the time in which a command that names this host may
+   * still be committed.
+   */
   #isNeeded({ image, isSecond, volume: { name } }: Shelved): boolean {
     const { agreement, reaches, self } = this.#ports
     const record = recordNamed(agreement.site.state, name)
@@ -363,7 +384,7 @@ export class HostVolumes {
       const mayBeLast =
         host !== undefined && (host === self || isRemoved(agreement.mesh.state, host) || !reaches(host))
       if (mayBeLast || this.#isNextHost(record) || this.#isSecondHost(record)) return true
-      // Each restart drains this host for a moment.
+      // Each restart drains this host for a moment, so a drain does not drop a second copy.
       if (isSecond && !this.#stays(self)) return true
     }
     const holder = holderOf(agreement.site.state, name)
@@ -383,7 +404,8 @@ export class HostVolumes {
       state.volumes?.some(
         ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
       )
-    // A second copy may be of a volume that was attached or deleted while this host was away.
+    // A second copy is never presented to the log: its volume may have been attached or deleted while this host was
+    // away.
     if (item.generation !== generation && !isKnown && !item.isSecond) {
       yield* proposeSite(this.#ports, { kind: 'volume-present', volume, host: self })
       return

@@ -1,4 +1,4 @@
-/** The free volumes whose images this host keeps, on disk. */
+/** The shelf is the list, on disk, of the free volumes whose images this host stores. */
 import { codec } from '../../../protocols/codec.ts'
 import { type ImageId, imageId } from '../../../protocols/ids.ts'
 import { boolean, integer, type Of, optional, record } from '../../../protocols/shape.ts'
@@ -7,7 +7,10 @@ import type { Store } from '../../../storage/store.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
 
-/** `generation`: of the site's log when it last had the volume. `isSecond`: another host is the one that the log names. */
+/**
+ * A volume on the shelf. `generation` is the generation of the site's log when the log last had the volume. `isSecond`
+ * marks a second copy: the log names another host for the volume.
+ */
 const shape = record({
   volume: volumeRecord,
   image: imageId,

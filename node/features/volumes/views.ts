@@ -1,4 +1,7 @@
-/** The volumes of this site as operators see them: what its log has, and what the hosts of their holders tell. */
+/**
+ * Builds the operators' views of this site's volumes from the site's log and from the reports of the hosts of the VMs
+ * that hold them.
+ */
 import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { VolumeView } from '../../rpc/operations/volumes.ts'
@@ -22,7 +25,10 @@ import { isHostLost, nameOfPeer, type Place } from '../../toolkit/lookup.ts'
 import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 
-/** An operator waits. Without the answer the bytes in use are unknown. */
+/**
+ * The timeout for asking a host how full its volumes are. It is short because an operator waits. Without an answer, the
+ * used bytes are shown as unknown.
+ */
 const USE_MS = 3_000
 
 export const namesIn = ({ vms, volumes = [] }: SiteState): string[] =>
@@ -67,7 +73,8 @@ function wayBackTo(context: Context, record: VolumeRecord): string {
   const standby = storingStandby(context, record)
   if (standby) return `; it is free once ${standby} has stored it from its copy`
   if (lostWith === undefined || state.vms[lostWith.vm] !== undefined) return ''
-  // The host had freed it in entries that a recovered log lacks, and has presented it while its name was taken.
+  // The data may be under another name: the host freed the volume in entries that a recovered log lacks, and presented
+  // it again while its name was taken.
   const found = foundFor(state, record).join(' or ')
   const onHost = found && `; its data may be in the volume ${found}`
   return `${onHost}; a standby or replica may have it: godwit vm points ${lostWith.vm}`
@@ -78,7 +85,10 @@ function storingStandby(context: Context, record: VolumeRecord | undefined): str
   return standby === undefined || isHostLost(context, standby) ? undefined : nameOfPeer(context, standby)
 }
 
-/** Adds what the hint of a volume's refusal needs, and a state machine does not know. The first peer to see it is of the volume's site. */
+/**
+ * Adds the site and the standby to a VOLUME_REFUSED failure. Its hint needs them, and the state machine does not know
+ * them. The first peer to see the failure belongs to the volume's site.
+ */
 export function withVolumeHint<T>(context: Context, outcome: Outcome<T>, hops: number): Outcome<T> {
   if (outcome.ok || outcome.failure.code !== 'VOLUME_REFUSED' || outcome.failure.site) return outcome
   const { failure } = outcome
@@ -125,7 +135,7 @@ export function showVolume(context: Context, name: string): VolumeView {
   }
 }
 
-/** Completes the views with what the hosts of their holders report. */
+/** Completes the views with the usage that the hosts of the volumes' VMs report. */
 export function* addUse(context: Context, views: readonly VolumeView[]): Routine {
   const byHost = Map.groupBy(views, ({ name }) => holderOf(context.agreement.site.state, name)?.host)
   yield* parallel(byHost, function* ([host, own]) {
@@ -141,7 +151,7 @@ export function* addUse(context: Context, views: readonly VolumeView[]): Routine
   })
 }
 
-/** Runs at the host of the volume's holder. */
+/** Measures a volume's used bytes and checks whether a guest uses it. Runs on the host of the VM that holds the volume. */
 export function* measureUse(
   { agreement, ports, volumes }: Context,
   name: string,
@@ -163,6 +173,6 @@ export type Lost = Place & {
   readonly why: string
   /** The VM that is to get the volume at its next start. */
   readonly holderId?: string | undefined
-  /** It was free when its host was removed, so no standby or replica has it. */
+  /** Whether the volume was free when its host was removed, so that no standby or replica has it. */
   readonly isFinal?: boolean
 }

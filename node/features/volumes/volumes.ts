@@ -1,4 +1,4 @@
-/** `volume create`, `list`, `show` and `delete`. A spec attaches and detaches. */
+/** Handles `volume create`, `list`, `show` and `delete`. Volumes are attached and detached by changing a VM's spec. */
 import { RUNTIMES } from '../../../protocols/features.ts'
 import { VOLUME_RECORDS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -25,10 +25,10 @@ import { imageNamed } from '../vms/creation.ts'
 import { addUse, measureUse, namesIn, showRecord, showVolume } from './views.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A dial over a slow link, a read from the site's leader, and the answers of hosts. */
+/** The timeout covers a dial over a slow link, a read from the site's leader, and the answers of hosts. */
 const READ = { timeoutMs: 8_000 }
 const CHANGE = { ...READ, check: 'godwit volume list' }
-/** Each runs a program. */
+/** The number of volumes that are measured at once. Each measurement runs a program. */
 const MEASURED_AT_ONCE = 4
 
 export const VOLUME_HANDLERS = {
@@ -78,7 +78,7 @@ function* readPages(context: Context, site: Site): Routine<VolumeView[]> {
   for (;;) {
     const after = views.at(-1)?.name ?? ''
     const answer = yield* attempt(askSite(context, site, 'volume.page', { after }, READ))
-    // A site with an older peer has no volumes.
+    // A site with a peer of an older release cannot have volumes, so this is no error.
     if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return views
     const page = must(answer)
     views.push(...page.map((view) => ({ ...view, site: site.name })))
@@ -99,7 +99,7 @@ function newRecord({ agreement }: Context, params: Params<'volume.create'>): Vol
   return { name, project, sizeMiB, isMountable: false, content: { image, bytes }, dataBytes }
 }
 
-/** Tries the command first, on a clone of the state that it may change. */
+/** Proposes the command after trying it on a clone of the site's state. A dry run only tries it. */
 function* commit(
   context: Context,
   command: SiteCommand,

@@ -1,4 +1,7 @@
-/** Watches the conditions, and delivers what schedule.ts decides. A target that does not answer is tried again for a day. */
+/**
+ * Watches the alert conditions, and delivers the messages that schedule.ts decides on. Delivery to a target that does
+ * not answer is retried for a day.
+ */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -26,12 +29,12 @@ type Dependencies = {
   isReporter(): boolean
 }
 
-/** Between the tries of one message. */
+/** The delays between the attempts to deliver one message. */
 const AGAIN_MS = [10_000, 60_000, 300_000, 900_000, ...Array.from({ length: 24 }, () => 3_600_000)]
-/** Messages that wait for a target; the oldest is dropped for a new one. */
+/** The most messages that may wait for a target. Beyond it, the oldest message after the one being delivered is dropped. */
 const WAITING_MAX = 32
 
-/** Alerts that are resolved also after a restart. */
+/** The most fired alerts that are saved on disk, so that they can be resolved after a restart. */
 const SAVED_MAX = 128
 
 const time = number(-(2 ** 53), 2 ** 53)
@@ -46,7 +49,7 @@ export class Alerts {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #schedule = newSchedule()
-  /** Which alerts are on disk. */
+  /** The names of the alerts that are saved on disk, joined into one string. */
   #saved = ''
   readonly deliveries: readonly Delivery[]
 
@@ -102,7 +105,7 @@ export class Alerts {
     }
   }
 
-  /** One try to send the oldest message that waits for a target. */
+  /** Makes one attempt to send the oldest message that waits for a target. */
   *deliver(delivery: Delivery): Routine {
     const { events } = this.#ports
     const [message] = delivery.waiting

@@ -9,13 +9,13 @@ import { linesOf } from './services.ts'
 import type { AlertTarget } from './target.ts'
 import { runProgram } from '../../base/program.ts'
 
-/** A program may have up to 128 KiB in one variable. */
+/** The longest text in GODWIT_ALERT_TEXT. One environment variable can hold at most 128 KiB. */
 const TEXT_LENGTH_MAX = 8_192
 
 export const command = (argv: readonly string[]): AlertTarget =>
   targetOf('alerts.command', async (message) => {
     const env = {
-      // For a program that posts the alert itself.
+      // Pass the web settings on, in case the program posts the alert itself.
       ...webSettings(),
       GODWIT_ALERT_TEXT: linesOf(message).join('\n').slice(0, TEXT_LENGTH_MAX),
     }

@@ -1,4 +1,7 @@
-/** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
+/**
+ * The conditions that operators are alerted of, with one row for each rule. The limits of the rules come from the
+ * configuration; 0 turns a rule off.
+ */
 import { budgetSentence, minuteOf } from '../../rpc/budget-text.ts'
 import type { PeerView, SiteView, VmView } from '../../rpc/views.ts'
 import { describeClock } from '../../base/clock-difference.ts'
@@ -11,15 +14,15 @@ import { isIll } from '../../../protocols/health.ts'
 
 export type Condition = {
   readonly rule: Rule
-  /** What it is about, as `site/name`. */
+  /** The object that the condition is about, such as a peer or a VM, as `site/name`. */
   readonly subject: string
   readonly text: string
-  /** How long it has to last before an alert is sent. */
+  /** How long the condition must last before an alert is sent. */
   readonly holdMs: number
 }
 
 type Peer = Pick<PeerView, 'diskFullAt' | 'draining' | 'failedChecks' | 'name' | 'site' | 'state'> & {
-  /** Compared with most other peers. */
+  /** How far the peer's clock is ahead of the clocks of most other peers. */
   readonly clockAheadMs?: number | undefined
 }
 
@@ -34,16 +37,19 @@ export type Facts = {
     VmView,
     'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'takeover' | 'unprotected' | 'wanted'
   >[]
-  /** This site, and those that send no alerts if it watches them. */
+  /** This site and, if it watches other sites, the sites that send no alerts themselves. */
   readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
-  /** This site reports when another one is unreachable. */
+  /** Whether this site sends the alert when another site is unreachable. */
   readonly watchesSites: boolean
-  /** If it watches the sites. */
+  /** The status of the fleets, present only if this site watches the other sites. */
   readonly fleets?: readonly FleetStatus[]
 }
 
 const MINUTE = 60_000
-/** One slow transfer, or one attempt that fails, is not worth a message. */
+/**
+ * How long a condition without a configured limit must last. One slow transfer or one failed attempt is not worth a
+ * message.
+ */
 const UNPROTECTED_MS = 30_000
 const DAY = 24 * 60 * MINUTE
 
@@ -54,7 +60,10 @@ const placeOf = ({ name, site }: Peer): string => `${site}/${name}`
 const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
 const ownOf = ({ peers, site }: Facts): Peer[] => peers.filter((peer) => peer.site === site)
 
-/** A rule about each VM of this site. `say` gets its full name, and returns a text if the condition holds. */
+/**
+ * Makes a rule that checks each VM of this site. `say` gets the VM and its full name, and returns a text if the
+ * condition holds.
+ */
 const eachVm =
   (say: (vm: Facts['vms'][number], name: string) => string | false | undefined) =>
   ({ site, vms }: Facts): Found[] =>
@@ -70,8 +79,11 @@ const unprotected = (kind: 'late' | 'paused', say: (vm: string) => string) =>
 const copyFault = (state: CopyMark['state'], say: (vm: string) => string) =>
   eachVm((vm, name) => copyFaultOf(vm) === state && `${say(name)}: ${vm.copy?.why}`)
 
-/** A warning is not resolved when it gets worse, so `states` has the worse ones too. */
-/** `spentAs`: how the rule words a budget that is used up, so that two alerts do not say the same. */
+/**
+ * Makes a rule for sites whose traffic budget is in one of `states`. A warning must not be resolved when the budget
+ * gets worse, so `states` includes the worse states. `spentAs` chooses how the rule words a budget that is used up, so
+ * that two alerts do not have the same text.
+ */
 const budgetIn =
   (states: readonly string[], spentAs: 'low' | 'spent') =>
   ({ sites = [] }: Facts): Found[] =>
@@ -111,7 +123,7 @@ const rules = {
     ),
   'peer-lost': (facts: Facts): Found[] =>
     ownOf(facts).flatMap((peer) =>
-      // One that was drained is off for maintenance.
+      // A drained peer is off for maintenance, so it causes no alert.
       isLost(peer) && !peer.draining ? [[placeOf(peer), `peer ${placeOf(peer)} does not answer`]] : [],
     ),
   'site-lost': ({ peers, site, watchesSites }: Facts): Found[] =>
@@ -153,7 +165,10 @@ const rules = {
   ),
 } as const
 
-/** The limit that turns a rule off, and the one that says how long it has to last. The others have their limit in the rule of a VM. */
+/**
+ * The configured limit of each rule. A limit of 0 turns the rule off, and `lostMinutes` is also how long the condition
+ * must last. Rules that are not listed have their limits elsewhere, such as in a VM's protection rule.
+ */
 const LIMIT_OF: Readonly<Partial<Record<Rule, keyof AlertLimits>>> = {
   'disk-full': 'diskFullDays',
   'vm-restarts': 'vmStarts',

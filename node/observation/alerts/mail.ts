@@ -1,4 +1,7 @@
-/** Hands alerts to a mail server by SMTP. Each recipient is a target of its own, so that one that is refused causes no repeats for the others. */
+/**
+ * Hands alerts to a mail server by SMTP. Each recipient is a target of its own, so that a refused recipient causes no
+ * repeated mail to the other recipients.
+ */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { hostname } from 'node:os'
@@ -11,7 +14,7 @@ import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
 import { linesOf, shortened, titleOf } from './services.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
 
-/** `server`: a URL, smtp:// or smtps://. `from`: empty for the default. */
+/** The settings for one recipient. `server` is an smtp:// or smtps:// URL. An empty `from` selects the default sender. */
 export type MailTerms = { readonly server: string; readonly from: string; readonly to: string }
 
 export const mail = (terms: MailTerms): AlertTarget =>
@@ -24,24 +27,25 @@ export const mail = (terms: MailTerms): AlertTarget =>
   )
 
 async function send({ from, server, to }: MailTerms, message: AlertMessage): Promise<void> {
-  // Most peers send no mail, and need not load it.
+  // Load the library late, because most peers send no mail.
   const { createTransport } = await import('nodemailer')
   const url = new URL(server)
   const secure = url.protocol === 'smtps:'
   const [user, pass] = [unescaped(url.username), unescaped(url.password)]
-  // The mail server of a host mostly has a certificate that it signed itself.
+  // STARTTLS is off by default on loopback, because a host's own mail server usually has a self-signed certificate.
   const isPlain =
     !secure && (url.searchParams.get('starttls') ?? (isLoopback(url.hostname) ? 'off' : '')) === 'off'
   if (!isPlain) trustHostCertificates(webSettings())
   const host = bareHost(url)
-  // The library would ask name servers before /etc/hosts, and skip a family that only loopback has.
+  // Connect here, because nodemailer would ask name servers before /etc/hosts, and skip an address family that only
+  // loopback has.
   const connection = connect({ host, port: Number(url.port || (secure ? 465 : user === '' ? 25 : 587)) }).on(
     'error',
     () => {},
   )
   const sender = from || (user.includes('@') ? user : `godwit@${hostname()}`)
   const transport = createTransport({
-    // For a name without a dot the library would greet as [127.0.0.1], which strict relays refuse.
+    // With a host name that has no dot, nodemailer would greet as [127.0.0.1], which strict relays refuse.
     name: hostname().includes('.') ? hostname() : sender.replace(/.*@/, ''),
     host,
     connection,
@@ -73,7 +77,7 @@ function contentOf(message: AlertMessage): object {
     subject: `${titleOf(message)}: ${shortened(first)}${others.length > 0 ? `, and ${others.length} more` : ''}`,
     text: `${lines.join('\n')}\n`,
     date: new Date(message.at),
-    // Keeps notices of absence away (RFC 3834).
+    // This header suppresses out-of-office replies (RFC 3834).
     headers: { 'Auto-Submitted': 'auto-generated' },
   }
 }

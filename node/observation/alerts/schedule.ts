@@ -1,10 +1,12 @@
 /**
- * Decides when an alert is sent. All peers of a site that send alerts watch the same conditions, and one of them reports:
+ * Decides when an alert is sent. All peers of a site that send alerts watch the same conditions, and one of them is the
+ * reporter:
  *
  *   begun ──lasts for holdMs──▶ reported as firing ──gone for CALM_MS──▶ reported as resolved
  *
- * The others take a condition as reported once the reporting peer had the time for it. So the one that takes over repeats nothing, and
- * misses nothing that began when the other one went away. Messages are rare; what happens in between comes with the next one.
+ * The other peers count a condition as reported once the reporter has had the time to send it. So a new reporter
+ * repeats nothing, and misses nothing that began when the previous reporter went away. Messages are rate-limited;
+ * changes in between go into the next message.
  */
 import type { Condition } from './conditions.ts'
 
@@ -15,19 +17,22 @@ type Open = {
   readonly sinceMs: number
   seenMs: number
   isReported: boolean
-  /** By this peer before its restart. */
+  /** Set if this peer counted the alert as reported before its restart. */
   wasReported?: true
 }
 export type Schedule = { readonly open: Map<string, Open>; sentMs: readonly number[] }
 
-/** So that a peer or link that comes and goes is one alert. */
+/** How long a condition must be gone before it is resolved, so that a flapping peer or link causes only one alert. */
 const CALM_MS = 5 * 60_000
-/** Until another peer is seen to be gone, and some more. */
+/**
+ * The time after which a peer assumes that the reporter has sent an alert. It is somewhat longer than it takes to
+ * notice that the reporter is gone.
+ */
 const OTHERS_MS = 2 * 60_000
 const HOUR_MS = 3_600_000
 const BETWEEN_MS = 60_000
 const MESSAGES_PER_HOUR_MAX = 12
-/** A large site that loses its switch. */
+/** The most conditions that are tracked at once: enough for a large site that loses its switch. */
 const OPEN_MAX = 1_024
 
 export const newSchedule = (): Schedule => ({ open: new Map(), sentMs: [] })
@@ -35,13 +40,16 @@ export const newSchedule = (): Schedule => ({ open: new Map(), sentMs: [] })
 /** An alert that has fired, with its start by the wall clock. */
 export type Fired = { readonly condition: Condition; readonly sinceMs: number }
 
-/** `startedMs`: the wall time at which the other clock was 0. */
+/** Returns the alerts that have fired. `startedMs` is the wall time at which the monotonic clock was 0. */
 export const firedOf = ({ open }: Schedule, startedMs: number): Fired[] =>
   [...open.values()].flatMap(({ condition, isReported, sinceMs, wasReported }) =>
     isReported || wasReported ? [{ condition, sinceMs: startedMs + sinceMs }] : [],
   )
 
-/** After a restart they fire again if they still hold, because their messages may not have arrived. Otherwise they are resolved. */
+/**
+ * Restores the fired alerts after a restart. Alerts whose condition still holds fire again, because their messages may
+ * not have arrived. The rest are resolved.
+ */
 export function resume({ open }: Schedule, fired: readonly Fired[], nowMs: number, startedMs: number): void {
   for (const { condition, sinceMs } of fired)
     open.set(idOf(condition), {
@@ -55,7 +63,10 @@ export function resume({ open }: Schedule, fired: readonly Fired[], nowMs: numbe
 
 const idOf = ({ rule, subject }: Condition): string => `${rule} ${subject}`
 
-/** What to send now, in one message. `isReporter`: this peer reports for its site. */
+/**
+ * Updates the schedule, and returns the notices to send now in one message. `isReporter` says whether this peer reports
+ * for its site.
+ */
 export function step(
   schedule: Schedule,
   nowMs: number,

@@ -3,7 +3,7 @@ import { failed, ok } from '../../../protocols/outcome.ts'
 import { clean } from '../../base/text.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
 
-/** For a server to take a message. `godwit alert test` waits for all targets. */
+/** The time that a server has to accept a message. `godwit alert test` waits for all targets. */
 export const ANSWER_MS = 10_000
 export const NO_ANSWER = `no answer within ${ANSWER_MS / 1_000} s`
 

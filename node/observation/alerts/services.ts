@@ -1,6 +1,6 @@
 /**
- * The request that each web service wants for an alert. Text from a mesh is data: it mentions no user, is not formatted, and
- * stays within the limit of the service.
+ * Builds the HTTP request that each web service expects for an alert. Text from a mesh is treated as data: it cannot
+ * mention a user, is not formatted, and stays within the size limit of the service.
  */
 import { clean, jsonText } from '../../base/text.ts'
 import type { Service } from '../../base/config/node-config.ts'
@@ -12,18 +12,21 @@ export type Post = {
   readonly body: string
 }
 
-/** Slack splits longer messages, and ntfy turns those over 4,096 bytes into files. Gotify has no limit, and the same readers. */
+/**
+ * The size limit of a message. Slack splits longer messages, and ntfy turns messages over 4,096 bytes into files.
+ * Gotify has no limit, but the same people read it.
+ */
 const TEXT_BYTES_MAX = 4_000
 /** Discord refuses more than 2,000 characters. */
 const DISCORD_BYTES_MAX = 2_000
-/** The flag of a message without previews of links. */
+/** Discord's message flag that turns off link previews. */
 const DISCORD_SUPPRESS_EMBEDS = 4
 
 export const SERVICES = {
   webhook: (url, message) => json(url, message),
   slack: (url, message) => {
     const lines = [titleOf(message), ...linesOf(message)]
-    // Mentions and links are written in angle brackets.
+    // Escape angle brackets, because Slack uses them for mentions and links.
     const escaped = lines.map((line) =>
       line.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;'),
     )
@@ -40,7 +43,7 @@ export const SERVICES = {
       line.replaceAll(/[\\*_~|`<>[\]#]|^\s*-/g, (mark) => `\\${mark.trim()}`),
     )
     const waiting = new URL(url)
-    // Otherwise Discord answers before it has stored the message, and reports no failure.
+    // Without `wait`, Discord answers before it has stored the message, and reports no failure.
     waiting.searchParams.set('wait', 'true')
     const content = within(DISCORD_BYTES_MAX, escaped)
     return json(waiting, { content, allowed_mentions: { parse: [] }, flags: DISCORD_SUPPRESS_EMBEDS })
@@ -62,14 +65,14 @@ export const SERVICES = {
     return json(endpoint, {
       title: titleOf(message),
       message: within(TEXT_BYTES_MAX, linesOf(message)),
-      // Its app for phones pops up from 8 on, and makes a sound from 4 on.
+      // Gotify's phone app shows a pop-up from priority 8, and makes a sound from priority 4.
       priority: isFiring(message) ? 8 : 4,
       extras: { 'client::display': { contentType: 'text/plain' } },
     })
   },
 } as const satisfies Record<Service, (url: URL, message: AlertMessage) => Post>
 
-/** URLs by which `alerts.webhook` names a service with a format of its own. */
+/** The URL patterns that reveal that `alerts.webhook` points at a service with a format of its own. */
 const KNOWN_URLS: readonly [url: RegExp, service: Service][] = [
   [/^hooks\.slack\.com\/services\//, 'slack'],
   [/^(\w+\.)?discord(app)?\.com\/api\/(v\d+\/)?webhooks\/\d+\/[^/]+\/?$/, 'discord'],
@@ -78,11 +81,11 @@ const KNOWN_URLS: readonly [url: RegExp, service: Service][] = [
 export const serviceAt = ({ hostname, pathname }: URL): Service =>
   KNOWN_URLS.find(([known]) => known.test(hostname + pathname))?.[1] ?? 'webhook'
 
-/** A test from a host on which no peer runs has no site. */
+/** Returns the sender as `site/peer`. A test alert from a host on which no peer runs has no site. */
 export const senderOf = ({ peer, site }: Pick<AlertMessage, 'peer' | 'site'>): string =>
   site === '' ? peer : `${site}/${peer}`
 
-/** Safe in a header. */
+/** Returns the message's title in printable ASCII, so that it is safe in a header. */
 export const titleOf = (message: AlertMessage): string =>
   `godwit at ${senderOf(message)}`.replaceAll(/[^ -~]/g, '?')
 
@@ -96,12 +99,12 @@ const json = (url: URL, value: object): Post => ({
   body: jsonText(value),
 })
 
-/** Room for the line that counts the omitted ones. */
+/** The bytes reserved for the last line, which counts the omitted lines. */
 const REST_BYTES = 64
-/** Several times what an alert needs. */
+/** The size limit of one line, several times what an alert needs. */
 const LINE_BYTES_MAX = 900
 
-/** As many whole lines as fit, and the number of the others. */
+/** Joins as many whole lines as fit in `bytesMax`, and appends the number of omitted lines. */
 function within(bytesMax: number, lines: readonly string[]): string {
   const cut = lines.map(shortened)
   let bytes = REST_BYTES
@@ -110,7 +113,7 @@ function within(bytesMax: number, lines: readonly string[]): string {
   return [...fitting, ...(rest > 0 ? [`and ${rest} more: godwit status`] : [])].join('\n')
 }
 
-/** Cuts between two characters. */
+/** Shortens a line to LINE_BYTES_MAX without splitting a character. */
 export function shortened(line: string): string {
   const { read } = new TextEncoder().encodeInto(line, new Uint8Array(LINE_BYTES_MAX))
   return read === line.length ? line : `${line.slice(0, read)}...`

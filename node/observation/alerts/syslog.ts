@@ -20,7 +20,7 @@ import type { AlertMessage, AlertTarget } from './target.ts'
 const NAME = 'alerts.syslog'
 /** The facility `daemon`, with the severities `warning` and `notice`. */
 const PRIORITIES = { firing: 3 * 8 + 4, resolved: 3 * 8 + 5 }
-/** For a host to report that nothing listens on a UDP port: a round trip to another site. */
+/** The time to wait for a host to report that nothing listens on the UDP port: one round trip to another site. */
 const REFUSAL_MS = 500
 
 /** @param where The path of a socket, or a URL: udp://, tcp:// or tls://. */
@@ -55,7 +55,7 @@ function recordsOf(message: AlertMessage): string[] {
   )
 }
 
-/** Through `logger` of util-linux, because Node has no Unix datagrams. */
+/** Writes the alerts to a local socket through `logger` of util-linux, because Node has no Unix datagram sockets. */
 async function toSocket(path: string, message: AlertMessage): Promise<void> {
   const lines = entriesOf(message).map(({ priority, text }) => `<${priority}>${text}\n`)
   const argv = ['logger', '--socket', path, '--socket-errors=on', '--tag', 'godwit', '--prio-prefix']
@@ -84,7 +84,10 @@ async function inDatagrams(url: URL, records: readonly string[]): Promise<void> 
   await Promise.race([refused, send()]).finally(() => socket.close())
 }
 
-/** Syslog has no acknowledgement. But a server closes its end in order only once it has read everything. */
+/**
+ * Sends the records over TCP or TLS, and waits for the server to close. Syslog has no acknowledgement, but a server
+ * closes its end cleanly only once it has read everything.
+ */
 async function inStream(url: URL, records: readonly string[]): Promise<void> {
   const isTls = url.protocol === 'tls:'
   const host = bareHost(url)
@@ -93,7 +96,8 @@ async function inStream(url: URL, records: readonly string[]): Promise<void> {
   const socket = isTls
     ? connectTls({ host, port, ...(isIP(host) === 0 && { servername: host }) })
     : connect({ host, port })
-  // RFC 5425 demands a length before each record. Over TCP all servers know lines, and only some know lengths (RFC 6587).
+  // Over TLS, RFC 5425 demands a length before each record. Over TCP, all servers accept lines, and only some accept
+  // lengths (RFC 6587).
   socket.end(
     records.map((record) => (isTls ? `${Buffer.byteLength(record)} ${record}` : `${record}\n`)).join(''),
   )

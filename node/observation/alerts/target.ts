@@ -1,26 +1,26 @@
-/** Port: where alerts go. targets.ts makes the real ones from the configuration. */
+/** The port for the destinations of alerts. targets.ts makes the real targets from the configuration. */
 import type { Done } from '../../../protocols/outcome.ts'
 import type { Notice } from './schedule.ts'
 
 export type AlertMessage = {
-  /** One line for each alert: chat programs show it. */
+  /** The text that chat programs show, with one line for each alert. */
   readonly text: string
   readonly site: string
-  /** Name of the peer that sends it. */
+  /** The name of the peer that sends the message. */
   readonly peer: string
   readonly at: string
   readonly alerts: readonly (Pick<Notice, 'state' | 'subject' | 'text'> & {
-    /** `test`: of `godwit alert test`. */
+    /** The rule that fired, or `test` for an alert from `godwit alert test`. */
     readonly rule: Notice['rule'] | 'test'
     readonly since: string
   })[]
 }
 
 export type AlertTarget = {
-  /** Its key in the configuration, whose value may be a secret. */
+  /** The target's key in the configuration. The key serves as the name because its value may be a secret. */
   readonly name: string
   /** Why a message that was sent without a failure may still be lost; absent where the receiver confirms it. */
   readonly whyUnconfirmed?: string
-  /** Fails when it was not taken, or not in time. The failure holds no part of the URL. */
+  /** Sends a message, and fails if the receiver does not accept it in time. The failure contains no part of the URL. */
   send(message: AlertMessage, done: Done<void>): void
 }

@@ -1,4 +1,4 @@
-/** The alert targets that a configuration names. Only their code is loaded. */
+/** Makes the alert targets that a configuration names. Only the code of these targets is loaded. */
 import type { Config } from '../../base/config/config.ts'
 import type { Service } from '../../base/config/node-config.ts'
 import { SERVICES } from './services.ts'

@@ -1,4 +1,7 @@
-/** Posts alerts to a web service (services.ts). The URL is a secret as a whole: no failure has a part of it, or of an answer. */
+/**
+ * Posts alerts to a web service (services.ts). The whole URL is a secret, so no failure contains any part of the URL or
+ * of an answer.
+ */
 import type { IncomingMessage } from 'node:http'
 import { webSettings } from '../../../protocols/web/host-settings.ts'
 import { bareHost, describeProxy, proxyFor, unescaped } from '../../../protocols/web/proxies.ts'
@@ -8,7 +11,7 @@ import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
 import { type Post, serviceAt, SERVICES } from './services.ts'
 import type { AlertTarget } from './target.ts'
 
-/** What these services mean by a status. */
+/** The meanings of HTTP statuses at the supported services. */
 const STATUSES: Readonly<Record<number, string>> = {
   401: 'it refuses the token or the login',
   403: 'it refuses the token or the login',
@@ -27,7 +30,7 @@ export const webhook = (text: string, key: Service = 'webhook'): AlertTarget =>
     if (why !== undefined) throw new Error(why)
   })
 
-/** A redirect is not followed: its address was not configured. */
+/** Sends the request. A redirect is not followed, because the operator has not configured its address. */
 function post({ body, headers, url }: Post, signal: AbortSignal): Promise<IncomingMessage> {
   const login = `${unescaped(url.username)}:${unescaped(url.password)}`
   const authorization =
@@ -42,7 +45,7 @@ async function refusalIn(answer: IncomingMessage, service: Service, url: URL): P
   try {
     if (status < 200 || status > 299) return describeStatus(status, url)
     if (service === 'webhook') return undefined
-    // A login page or a wrong path answers 200, too.
+    // A login page or a wrong path also answers 200, so an HTML answer counts as a failure.
     for await (const part of answer)
       return String(part).trimStart().startsWith('<')
         ? `it answered with a web page, not as ${service} does`
@@ -54,13 +57,13 @@ async function refusalIn(answer: IncomingMessage, service: Service, url: URL): P
 }
 
 function describeStatus(status: number, url: URL): string {
-  // Without TLS the answer of a proxy looks like that of the server.
+  // Without TLS, a proxy's answer looks like the server's, so the message names both.
   const proxy = url.protocol === 'http:' ? proxyFor(url, webSettings()) : undefined
   if (proxy !== undefined) return `it, or ${describeProxy(proxy)}, answered with status ${status}`
   return [`it answered with status ${status}`, STATUSES[status] ?? []].flat().join(': ')
 }
 
-/** Keeps the name of a proxy, which may be on the same host. */
+/** Redacts the URL's host in an error text. Keeps the name of a proxy, which may be on the same host. */
 const withoutHost = (text: string, url: URL): string =>
   text
     .split(/(the proxy \S+)/)

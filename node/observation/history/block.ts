@@ -1,18 +1,18 @@
 /**
- * One record of the history: the values of all subjects in a stretch of time, as 32-bit floats. A version with more measures reads the
- * blocks of one with fewer, and the other way round.
+ * A block is one record of the load history: the values of all subjects (the host and its VMs) over a period, as 32-bit
+ * floats. Releases with different numbers of measures can read each other's blocks.
  */
 import { codec } from '../../../protocols/codec.ts'
 import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { bytes, integer, list, record, text } from '../../../protocols/shape.ts'
 import { MEASURES, type Subject, type Tier, type Values } from '../../rpc/history-tiers.ts'
 
-/** `series`: one value for each measure and step, in this order. */
+/** A block. For each subject, `series` has all steps of the first measure, then all steps of the second, and so on. */
 export type Block = { readonly startMs: number; readonly series: Map<Subject, Float32Array> }
 
-/** A day in hours of all VMs that a site may have is 3 MiB. */
+/** The size limit of a block. A day of hourly values for all VMs that a site may have takes 3 MiB. */
 const BLOCK_BYTES_MAX = 8 * 1024 ** 2
-/** In the record: those of the version that wrote it. */
+/** The most measures in a stored block. A block has the measures of the release that wrote it. */
 const MEASURES_MAX = 64
 const FLOAT_BYTES = 4
 
@@ -46,7 +46,7 @@ export function setValues(
   }
 }
 
-/** Of the subjects that have any at that time. */
+/** Returns the values at `atMs`, for the subjects that have any at that time. */
 export function valuesAt(block: Block, tier: Tier, atMs: number): Map<Subject, Values> {
   const steps = stepsOf(tier)
   const step = (atMs - block.startMs) / tier.stepMs
@@ -69,14 +69,14 @@ export function encodeBlock({ series, startMs }: Block): Uint8Array {
   return stored.encode({ startMs, measures: MEASURES.length, subjects: [...series.keys()], values })
 }
 
-/** Undefined for a damaged block: the rest of the history is of use without it. */
+/** Decodes a block. Returns undefined for a damaged block, because the rest of the history is still useful. */
 export function decodeBlock(tier: Tier, value: Uint8Array): Block | undefined {
   const steps = stepsOf(tier)
   try {
     const { measures, startMs, subjects, values } = stored.decode(value)
     const length = measures * steps
     if (values.length !== subjects.length * length * FLOAT_BYTES) return undefined
-    // Floats need an aligned buffer.
+    // Copy the bytes, because floats need an aligned buffer.
     const floats = new Float32Array(values.slice().buffer)
     const series = subjects.map((subject, at) => {
       const line = new Float32Array(MEASURES.length * steps).fill(Number.NaN)

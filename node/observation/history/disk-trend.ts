@@ -1,18 +1,19 @@
 /**
- * When a disk will be full. The growth is the median of the slopes between all pairs of points (Theil and Sen): a single large image that was
- * imported or deleted does not change it. A trend holds for as long ahead as it was observed: a week of growth tells about the next week.
+ * Predicts when a disk will be full. The growth is the median of the slopes between all pairs of points (Theil and
+ * Sen): a single large image that was imported or deleted does not change it. A trend holds for as long ahead as it was
+ * observed: a week of growth tells about the next week.
  */
 
-/** With fewer a slope says nothing. */
+/** The fewest points from which a slope is meaningful. */
 const POINTS_MIN = 6
 
 type Observed = {
-  /** Bytes in use, at even distances, the oldest first; NaN where unknown. */
+  /** The bytes in use at even intervals, the oldest first; NaN where unknown. */
   readonly used: ArrayLike<number>
   readonly stepMs: number
 }
 
-/** In bytes per ms; undefined while too little is known. */
+/** Returns the growth in bytes per ms and the period observed, or undefined if there are too few points. */
 export function growthOf({ stepMs, used }: Observed): { perMs: number; spanMs: number } | undefined {
   const known = Array.from(used).flatMap((value, at) => (Number.isNaN(value) ? [] : [{ at, value }]))
   const [first, last] = [known[0], known.at(-1)]
@@ -24,7 +25,7 @@ export function growthOf({ stepMs, used }: Observed): { perMs: number; spanMs: n
   return { perMs: (sorted[sorted.length >> 1] ?? 0) / stepMs, spanMs: (last.at - first.at) * stepMs }
 }
 
-/** ms until it is full; undefined when no trend says so. */
+/** Returns the time until the disk is full, or undefined if no trend predicts that. */
 export function fullInMs(freeBytes: number, trends: readonly Observed[]): number | undefined {
   const times = trends.flatMap((observed) => {
     const growth = growthOf(observed)
@@ -35,7 +36,10 @@ export function fullInMs(freeBytes: number, trends: readonly Observed[]): number
   return times.length === 0 ? undefined : Math.min(...times)
 }
 
-/** With less free space a disk is full, or nearly full. One that is full within `dueMs` needs an operator now. */
+/**
+ * The thresholds of disk warnings. A disk is full with less than `fullBytes` free, and nearly full with less than
+ * `freeBytesMin`. A disk that will be full within `dueMs` needs an operator now.
+ */
 export const DISK_ALARMS = {
   fullBytes: 1024 ** 2,
   freeBytesMin: 2 * 1024 ** 3,

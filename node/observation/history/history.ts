@@ -1,6 +1,6 @@
 /**
- * Keeps the history of this host and its VMs: reads the counters every 10 s, and performs the effects of rings.ts on the store. A disk that
- * cannot be written costs history, and nothing else.
+ * Keeps the load history of this host and its VMs: reads the counters every 10 s, and performs the effects of rings.ts
+ * on the store. A disk that cannot be written costs history, and nothing else.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
@@ -33,30 +33,30 @@ type Ports = {
   readonly events: Events
   readonly host: Pick<HostFacts, 'counters'>
   readonly drivers: { readonly guests: Pick<Guests, 'usage'> }
-  /** Without it nothing is kept: only the newest values are known. */
+  /** The store of the history. Without a store, no history is kept. */
   readonly loadHistory?: HistoryStore
 }
 type Dependencies = {
   readonly peerName: string
-  /** Of the VMs of this host; undefined for others. */
+  /** Returns the size of a VM of this host, or undefined for any other VM. */
   size(vm: string): { readonly cpus: number; readonly memoryMiB: number } | undefined
-  /** The VMs that the site's log has on this host. */
+  /** Returns the VMs that the site's log assigns to this host. */
   hosted?(): readonly HostedVm[]
 }
 
 export type DiskHistory = {
-  /** Share in use on each of the last days before today, the newest last. */
+  /** The share of the disk that was in use on each of the last days before today, the newest last. */
   readonly daily: readonly number[]
-  /** Bytes a day; undefined while too little is known. */
+  /** The growth in bytes a day, or undefined while the history is too short. */
   readonly growthBytes: number | undefined
-  /** By the wall clock. */
+  /** The wall time at which the disk will be full. */
   readonly fullAtMs: number | undefined
 }
 
 const [{ stepMs: READ_MS }, { stepMs: TREND_MS }, { stepMs: HOUR_MS, blockMs: DAY_MS }] = TIERS
-/** Between readings whose difference is a rate. */
+/** The longest gap between two readings from which a rate is computed. */
 const PAUSE_MS = 60_000
-/** Blocks that are read at once, between which others run: up to 40 KB for 50 VMs. */
+/** The number of blocks that are read in one batch: up to 40 KB for 50 VMs. Other work runs between batches. */
 const BLOCKS_AT_ONCE = 32
 
 export class LoadHistory {
@@ -88,7 +88,7 @@ export class LoadHistory {
     this.#next()
   }
 
-  /** Writes what the disk lacks; the store is closed after all writes. */
+  /** Stops reading, and writes the unsaved values. The store is closed only after all writes. */
   stop(): void {
     if (this.#runner.isStopped) return
     this.#runner.stop()
@@ -96,13 +96,13 @@ export class LoadHistory {
     this.usage?.flush()
   }
 
-  /** Of the last 10 s. */
+  /** Returns the values of the latest 10 s interval, with their age. */
   latest(): { readonly ageMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined {
     const { clock } = this.#ports
     return this.#latest && { values: this.#latest.values, ageMs: clock.nowMs() - this.#latest.atMs }
   }
 
-  /** Counters of the VMs that run here, as last read. */
+  /** Returns the last counters that were read for the VMs that run here. */
   counters(): ReadonlyMap<Subject, VmCounters> {
     return this.#counted?.vms ?? new Map()
   }
@@ -121,7 +121,10 @@ export class LoadHistory {
     return reader.result()
   }
 
-  /** At each full step of the wall clock, so that each step has one reading. A timer that was a little early is not followed at once. */
+  /**
+   * Schedules the next reading for a full step of the wall clock, so that each step has one reading. A timer that fired
+   * a little early does not cause a second reading at once.
+   */
   #next(): void {
     const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
     this.#runner.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
@@ -142,7 +145,7 @@ export class LoadHistory {
     const now = { atMs: clock.nowMs(), host: host.counters(), vms: new Map(vms) }
     this.#counted = now
     const values = valuesBetween(before, now)
-    // The first reading has no rates, nor has one after a suspend of the machine.
+    // The first reading gives no rates, nor does the first reading after the machine was suspended.
     if (before === undefined) return
     this.#latest = { atMs: now.atMs, values }
     const atMs = clock.wallMs() - READ_MS / 2
@@ -151,7 +154,7 @@ export class LoadHistory {
       atMs,
       hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
     )
-    // The blocks of this time may be on disk.
+    // After a restart or a jump of the clock, blocks for this time may already be on disk, so they are read first.
     if (isElsewhere(this.#rings, atMs)) {
       const stored = yield* attempt(this.#blocks(blocksToResume(this.#rings, atMs)))
       this.#perform(resume(this.#rings, atMs, stored.ok ? stored.value : []))
@@ -221,5 +224,5 @@ export const changesOf = (effects: readonly Effect[]): Parameters<HistoryStore['
       : { key: keyOf(effect.tier, effect.startMs), value: undefined },
   )
 
-/** Numbers are padded, so that keys sort by time. */
+/** Returns the store key of a block. The time is padded, so that keys sort by time. */
 const keyOf = ({ name }: Tier, startMs: number): string => `${name}/${String(startMs).padStart(16, '0')}`

@@ -1,27 +1,33 @@
-/** Port: measurements of this host. Synchronous and cheap, because a sample is taken every SAMPLE_MS. */
+/** The port for measurements of this host. They are synchronous and cheap, because a sample is taken every SAMPLE_MS. */
 import type { FailedCheck, HostSample } from '../../../protocols/telemetry/messages.ts'
 import type { HostCounters } from './rates.ts'
 import type { Listener } from '../../vm/forwards.ts'
 
 export type HostFacts = {
   sample(): HostSample
-  /** For the history. */
+  /** Returns the counters from which the load history is computed. */
   counters(): HostCounters
-  /** Ports on which programs of this host listen. */
+  /** Returns the ports on which programs of this host listen. */
   listeners(): Listener[]
-  /** Addresses with their prefixes, by interface; without link-local ones. Undefined when unknown. */
+  /**
+   * Returns each interface's addresses with their prefixes, except link-local addresses. Returns undefined if they are
+   * unknown.
+   */
   addresses(): Record<string, string[]> | undefined
-  /** The IP address of a name; undefined if it has none. Absent where hosts have no addresses. */
+  /**
+   * Resolves a name to an IP address, or to undefined if it has none. The method is absent where hosts have no
+   * addresses.
+   */
   resolve?(name: string, done: (address: string | undefined) => void): void
-  /** Of the data folder's file system; zeros when unknown. */
+  /** Returns the total and free space of the data folder's file system, or zeros if unknown. */
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
-  /** The same of the file system that gets new chunks, which may be a pool's. */
+  /** Returns the total and free space of the file system that gets new chunks, which may be a pool's. */
   readonly storeDisk?: HostFacts['disk']
-  /** Absent: the configuration has no `hostChecks`. */
+  /** Returns the host checks that fail. Absent if the configuration has no `hostChecks`. */
   readonly failedChecks?: () => FailedCheck[]
-  /** `mains` for a host without a battery. */
+  /** Returns the power source, which is `mains` for a host without a battery. */
   power(): 'mains' | 'battery'
-  /** What VMs may use unless the configuration says otherwise. Read once, at start. */
+  /** Returns the resources that VMs may use unless the configuration says otherwise. It is called once, at the start. */
   capacity(): Capacity
 }
 

@@ -1,9 +1,9 @@
-/** When a site runs out of something, if it grows as it did on the last days (disk-trend.ts). */
+/** Predicts when a site runs out of a resource, if its use grows as in the last days (disk-trend.ts). */
 import { growthOf } from './disk-trend.ts'
 
 export const DAY_MS = 86_400_000
 export const OUTLOOK_DAYS = 60
-/** Growth of two months says nothing about the year after next. */
+/** The furthest forecast. Two months of growth say nothing about more than a year ahead. */
 const AHEAD_DAYS_MAX = 365
 
 /** One value for each day, the newest last; null where nothing was recorded. */
@@ -13,7 +13,7 @@ export type Outlook = {
   readonly usedBytes: number
   readonly totalBytes: number
   readonly days: number
-  /** Absent while the history is too short. */
+  /** The daily growth, absent while the history is too short. */
   readonly bytesPerDay?: number
   readonly fullInDays?: number
 }
@@ -28,8 +28,9 @@ export function outlookOf(usedBytes: number, totalBytes: number, daily: Days): O
 }
 
 /**
- * The size of the VMs that ran on each day. The history has no sizes: a VM counts with its present one, and one that is gone with the
- * mean of the others. Without those, VMs that replace others would look like growth.
+ * Returns the total size of the VMs that ran on each day. The history has no sizes, so a VM counts with its present
+ * size, and a VM that is gone with the mean size. If VMs that are gone were left out, their replacements would look
+ * like growth.
  *
  * @param recorded Has a value for each day on which a host kept its history.
  */

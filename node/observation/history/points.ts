@@ -1,6 +1,6 @@
 /**
- * Reads a stretch of the history in steps of any length. Values come from the coarsest tier that is fine enough. It lags by up to a step, so
- * the newest part comes from the finer ones.
+ * Reads a stretch of the history in steps of any length. Values come from the coarsest tier that is fine enough. That
+ * tier lags by up to a step, so the newest part comes from the finer tiers.
  */
 import type { Block } from './block.ts'
 import { openBlock, type Rings, startsWithin } from './rings.ts'
@@ -11,20 +11,20 @@ export type Query = {
   readonly stepMs: number
   readonly points: number
   readonly measures: readonly Measure[]
-  /** Absent: all. */
+  /** The host or VM to read. If absent, all subjects are read. */
   readonly subject?: Subject | undefined
 }
-/** Means, the oldest first; NaN where nothing is known. */
+/** The mean values of each measure, the oldest first; NaN where nothing is known. */
 export type Series = Partial<Record<Measure, Float64Array>>
 export type Points = ReadonlyMap<Subject, Series>
 
-/** The finest step in which a time so far back is still kept. */
+/** Returns the step of the finest tier that reaches back by `spanMs`. */
 export const finestStepMs = (spanMs: number): number =>
   (TIERS.find((tier) => reachMs(tier) >= spanMs) ?? TIERS[TIERS.length - 1] ?? TIERS[0]).stepMs
 
 type Part = { readonly tier: Tier; readonly startMs: number }
 
-/** What to read from disk for it, the coarsest tier first. Open blocks are in memory. */
+/** Returns the blocks that a query needs, the coarsest tier first. Open blocks are in memory, and the rest on disk. */
 export function partsOf(rings: Rings, { endMs, points, stepMs }: Query): Part[] {
   const chosen = TIERS.findLastIndex((tier) => tier.stepMs <= stepMs)
   return TIERS.slice(0, Math.max(0, chosen) + 1)
@@ -39,12 +39,12 @@ export function partsOf(rings: Rings, { endMs, points, stepMs }: Query): Part[] 
     })
 }
 
-/** `take` gets the parts in the order of partsOf. */
+/** Computes the points of a query from blocks. Call `take` with the blocks in the order of `partsOf`. */
 export class PointsReader {
   readonly #query: Query
   readonly #sums = new Map<Subject, Series>()
   readonly #weights = new Map<Subject, Series>()
-  /** Until when coarser tiers have values. */
+  /** The time up to which coarser tiers have supplied values. */
   #coveredMs = Number.NEGATIVE_INFINITY
   #untilMs = Number.NEGATIVE_INFINITY
   #tier: Tier | undefined

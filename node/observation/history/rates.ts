@@ -2,7 +2,7 @@
 import type { MachineUsage } from '../../drivers/guests.ts'
 import { HOST, MEASURES, type Measure, type Subject, type Values } from '../../rpc/history-tiers.ts'
 
-/** Of the host, since it booted. CPU time in any unit. */
+/** The host's counters since it booted. CPU times may be in any unit. */
 export type HostCounters = {
   readonly cpuBusy: number
   readonly cpuStolen: number
@@ -25,7 +25,7 @@ export type Counted = {
   readonly vms: ReadonlyMap<Subject, VmCounters>
 }
 
-/** Without an earlier reading only what needs none is known. */
+/** Returns the values of the host and its VMs between two readings. Without an earlier reading, the rates are unknown. */
 export function valuesBetween(before: Counted | undefined, now: Counted): Map<Subject, Values> {
   const seconds = before === undefined ? 0 : (now.atMs - before.atMs) / 1_000
   const values = new Map([[HOST, inOrder(hostValues(before?.host, now.host, seconds))]])
@@ -58,7 +58,7 @@ function vmValues(before: VmCounters | undefined, now: VmCounters, seconds: numb
   return {
     cpu: rate('cpuSeconds') / now.cpus,
     steal: rate('waitedSeconds') / now.cpus,
-    // QEMU needs some memory for itself.
+    // The share is capped at 1, because the measured memory includes QEMU's own.
     memory: Math.min(1, now.memoryBytes / (now.memoryMiB * 1024 ** 2)),
     diskRead: rate('diskReadBytes'),
     diskWritten: rate('diskWrittenBytes'),

@@ -1,14 +1,15 @@
 /**
- * The history of a host as three rings of blocks (tiers.ts): a reading goes into the open block of the finest one, and the mean of a full
- * step into the next.
+ * The history of a host as three rings of blocks (tiers.ts): a reading goes into the open block of the finest ring, and
+ * the mean of a full step into the next ring.
  *
  *   reading every 10 s ─▶ fine ──mean of 5 min──▶ middle ──mean of 1 h──▶ coarse
  *
- * A fine block is written once, when its minute is over; of the others the open block is written with each new value. So a peer that is
- * killed loses a minute at most: after its restart the fine blocks of the last hour are played back, which completes the others.
+ * A fine block is written once, when its minute is over; in the coarser rings the open block is written with each new
+ * value. So a peer that is killed loses a minute at most: after its restart the fine blocks of the last hour are played
+ * back, which completes the coarser rings.
  *
- * A ring is full at a number of blocks, not at an age, and drops the block that is furthest from the present. A host whose clock was wrong
- * for a while thereby loses the blocks of that time, and not the right ones.
+ * A ring is full at a number of blocks, not at an age, and drops the block that is furthest from the present. A host
+ * whose clock was wrong for a while thereby loses the blocks of that time, and not the correct blocks.
  */
 import { type Block, newBlock, setValues, valuesAt } from './block.ts'
 import { floorTo, MEASURES, type Subject, type Tier, TIERS, type Values } from '../../rpc/history-tiers.ts'
@@ -20,18 +21,18 @@ export type Effect =
 type Mean = { readonly sums: Float64Array; readonly counts: Float64Array }
 type Ring = {
   readonly tier: Tier
-  /** Starts of the blocks on disk, in order. */
+  /** The start times of the blocks on disk, in ascending order. */
   readonly starts: number[]
   open: Block | undefined
-  /** The open block has values that are not on disk. */
+  /** Whether the open block has values that are not on disk. */
   isDirty: boolean
-  /** The step that the means are for. */
+  /** The start time of the step for which `means` is being accumulated. */
   stepMs: number | undefined
   readonly means: Map<Subject, Mean>
 }
 export type Rings = { readonly rings: readonly Ring[]; lastMs: number | undefined }
 
-/** `starts`: of the blocks on disk, by the name of their tier. */
+/** Creates the rings. `starts` returns the start times of a tier's blocks on disk. */
 export const newRings = (starts: (tier: Tier) => readonly number[]): Rings => ({
   lastMs: undefined,
   rings: TIERS.map((tier) => ({
@@ -44,14 +45,20 @@ export const newRings = (starts: (tier: Tier) => readonly number[]): Rings => ({
   })),
 })
 
-/** Between two readings. After a longer pause, or a change of the wall clock, the blocks of that time may be on disk already. */
+/**
+ * The longest normal gap between two readings. After a longer pause, or a change of the wall clock, blocks for the new
+ * time may already be on disk.
+ */
 const GAP_MS = 5 * 60_000
 
 /** Whether `resume` is due before the next reading. */
 export const isElsewhere = ({ lastMs }: Rings, atMs: number): boolean =>
   lastMs === undefined || atMs - lastMs > GAP_MS || atMs < lastMs - GAP_MS
 
-/** The blocks that `resume` needs to go on at a time: those of the last hour with readings, and the open ones around it. */
+/**
+ * Returns the blocks that `resume` needs to continue at `atMs`: the fine blocks of the last hour with readings, and the
+ * coarser blocks that contain that hour.
+ */
 export function blocksToResume({ rings }: Rings, atMs: number): { tier: Tier; startMs: number }[] {
   const [fine] = rings
   const newest = fine?.starts.findLast((start) => start <= atMs)
@@ -64,7 +71,7 @@ export function blocksToResume({ rings }: Rings, atMs: number): { tier: Tier; st
   )
 }
 
-/** Goes on with the blocks that were read, which may lack damaged ones. */
+/** Restores the rings from the blocks that were read. Damaged blocks may be missing. */
 export function resume(
   state: Rings,
   atMs: number,
@@ -83,23 +90,23 @@ export function resume(
     for (let at = block.startMs; at < block.startMs + tier.blockMs; at += tier.stepMs)
       average(state, 1, at, valuesAt(block, tier, at), atMs, effects)
   }
-  // Steps that were over while no peer ran.
+  // Close the steps that ended while the peer was not running.
   for (const [index, { stepMs = atMs, tier }] of state.rings.entries())
     if (stepMs + tier.stepMs <= atMs) close(state, index, atMs, effects)
   return [...flushed, ...effects]
 }
 
-/** `atMs`: in the middle of the time that was measured. */
+/** Adds a reading to the rings. `atMs` is the middle of the measured interval. */
 export function record(state: Rings, atMs: number, values: ReadonlyMap<Subject, Values>): Effect[] {
   const effects: Effect[] = []
-  // A step back of the clock by some seconds: these steps have their values.
+  // If the clock was set back a little, these steps already have their values.
   if (state.lastMs !== undefined && atMs < state.lastMs) return effects
   state.lastMs = atMs
   put(state, 0, floorTo(atMs, TIERS[0].stepMs), values, atMs, effects)
   return effects
 }
 
-/** What is not on disk yet, for a peer that stops. */
+/** Returns the writes of the blocks that are not on disk yet, for a peer that stops. */
 export const flush = ({ rings }: Rings): Effect[] =>
   rings.flatMap((ring) => {
     const { isDirty, open, tier } = ring
@@ -107,11 +114,11 @@ export const flush = ({ rings }: Rings): Effect[] =>
     return isDirty && open !== undefined ? [{ kind: 'put', tier, block: open }] : []
   })
 
-/** The open block of a tier, which the disk may not have yet. */
+/** Returns the open block of a tier, which may not be on disk yet. */
 export const openBlock = ({ rings }: Rings, tier: Tier): Block | undefined =>
   rings.find((ring) => ring.tier === tier)?.open
 
-/** Starts of the blocks that have values from `fromMs` until `untilMs`. */
+/** Returns the start times of the blocks that have values between `fromMs` and `untilMs`. */
 export const startsWithin = ({ rings }: Rings, tier: Tier, fromMs: number, untilMs: number): number[] =>
   rings
     .find((ring) => ring.tier === tier)
@@ -139,7 +146,7 @@ function put(
   average(state, index + 1, stepMs, values, nowMs, effects)
 }
 
-/** Adds the values of a finer tier's step; puts their mean once the step of this tier is over. */
+/** Accumulates the values of a finer tier's step, and stores their mean once the step of this tier is over. */
 function average(
   state: Rings,
   index: number,
@@ -175,7 +182,7 @@ function close(state: Rings, index: number, nowMs: number, effects: Effect[]): v
   const ring = state.rings[index]
   if (ring?.stepMs === undefined) return
   const { stepMs } = ring
-  // Nothing was counted: 0 / 0 is NaN, the value for unknown.
+  // A measure without any value gives 0 / 0, which is NaN, the value for unknown.
   const values = new Map(
     [...ring.means].map(([subject, { counts, sums }]) => [
       subject,

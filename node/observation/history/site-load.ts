@@ -1,24 +1,30 @@
-/** The recorded load of all VMs of a site, joined from the histories of its hosts. Pure. */
+/** Joins the load histories of a site's hosts into the recorded load of all its VMs. It does no I/O. */
 import type { Load, Size } from '../../placement/planner/snapshot.ts'
 import type { Measure } from '../../rpc/history-tiers.ts'
 
 export const LOAD_MEASURES = ['cpu', 'steal', 'memory', 'diskRead', 'diskWritten'] as const
-/** Older load says too little of what a host can take. */
+/** The greatest age of a host's newest value. Older load says too little about the host's spare capacity. */
 const MEASURED_MS = 15 * 60_000
-/** With short steps: beyond this many missing values its VMs would look idle. */
+/**
+ * The most values that may be missing at the end of a host's history, which matters with short steps. With more
+ * missing, the host's VMs would look idle.
+ */
 const MISSED_MAX = 3
 
 export type Stretch = { readonly endMs: number; readonly stepMs: number; readonly points: number }
 export type SiteLoad = Stretch & {
-  /** CPU, memory and disk, one after the other. */
+  /** For each VM, its CPU, memory and disk series, concatenated in one array. */
   readonly vms: Map<string, Float32Array>
-  /** Until when each host was read, and when its values begin and end. */
+  /** For each host, the time up to which its history was read, and the times at which its values begin and end. */
   readonly hosts: Map<string, { readMs: number; firstMs: number; lastMs: number }>
 }
-/** As peers send it: shares in percent. */
+/** Load series as peers send them, with shares in percent. */
 type Series = Partial<Record<Measure, readonly (number | null)[] | undefined>>
 
-/** What `known` has of a later stretch, also from hosts that sleep by now. `known` stays as it is, because a plan may be reading it. */
+/**
+ * Copies the values of `known` that fall into a later stretch of time, including those of hosts that have since gone to
+ * sleep. `known` is not changed, because a plan may be reading it.
+ */
 export function* carriedOver(
   known: SiteLoad | undefined,
   stretch: Stretch,
@@ -38,13 +44,16 @@ export function* carriedOver(
   return load
 }
 
-/** The index from which a host has to be read. Its newest known value may have lacked a reading. */
+/**
+ * Returns the index from which a host's history must be read. The newest known value is read again, because it may have
+ * lacked a reading.
+ */
 export function unreadFrom({ endMs, hosts, points, stepMs }: SiteLoad, host: string): number {
   const { readMs = -Infinity } = hosts.get(host) ?? {}
   return readMs === endMs ? points : Math.max(0, points - (endMs - readMs) / stepMs - 1)
 }
 
-/** When the value before this index ends. */
+/** Returns the time at which the step with this index begins. */
 export const timeAt = ({ endMs, points, stepMs }: Stretch, index: number): number =>
   endMs - (points - index) * stepMs
 
@@ -64,7 +73,7 @@ export function addHost(
   load.hosts.set(host, times)
 }
 
-/** In the step of a move two hosts have a value, and the larger one counts. */
+/** Adds a VM's series from one host. In the step of a move, two hosts have a value, and the larger value counts. */
 export function addVm(
   { points, vms }: SiteLoad,
   vm: string,
@@ -83,7 +92,7 @@ export function addVm(
   vms.set(vm, values)
 }
 
-/** The values since the site has any history. Zeros before that would look like a quiet time. */
+/** Returns the number of steps since the site's history began. Zeros before that would look like a quiet time. */
 export function lengthOf({ endMs, hosts, points, stepMs }: SiteLoad): number {
   const firstMs = Math.min(endMs, ...hosts.values().map((each) => each.firstMs))
   return Math.min(points, (endMs - firstMs) / stepMs)

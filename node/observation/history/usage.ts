@@ -1,8 +1,8 @@
 /**
- * What the VMs of this host have used, summed by hour and by day. The rings of load cannot say that: their means leave out the time for
- * which a guest was off, and a deleted VM has neither size nor project there.
+ * Sums the resource usage of this host's VMs by hour and by day. The load history (rings.ts) cannot supply that: its
+ * means leave out the time for which a guest was off, and it has neither the size nor the project of a deleted VM.
  *
- * Each period has a slot in the history's store, which a later period takes over. A host without VMs writes nothing.
+ * Each period has a slot in the history's store, which a later period reuses. A host without VMs writes nothing.
  */
 import { codec } from '../../../protocols/codec.ts'
 import { NAME_LENGTH_MAX, USAGE_VMS_MAX } from '../../../protocols/limits.ts'
@@ -16,7 +16,7 @@ import type { VmCounters } from './rates.ts'
 import { floorTo, type Measure, MEASURES, type Values } from '../../rpc/history-tiers.ts'
 import { USAGE_ROWS_MAX } from '../../rpc/operations/projects.ts'
 
-/** The order is that of the values on disk and between peers: new ones go to the end. */
+/** The amounts that are summed, in the order of the values on disk and between peers. Add new amounts at the end. */
 export const AMOUNTS = [
   'runningHours',
   'cpuHours',
@@ -43,14 +43,14 @@ const stored = codec(
 
 const HOUR = { name: 'hour', ms: 3_600_000, slots: 32 * 24 }
 const DAY = { name: 'day', ms: 86_400_000, slots: 2 * 366 }
-/** A peer that is killed loses this much. */
+/** The interval between writes. A peer that is killed loses at most this much usage. */
 const WRITE_MS = 5 * 60_000
-/** Periods that are in memory at once. */
+/** The number of periods that are read into memory at once. */
 const READ_AT_ONCE = 32
 
 type Period = { readonly length: typeof HOUR; readonly startMs: number }
 type Sums = Map<string, UsageRow>
-/** It is written only once it has what the store had of its period. */
+/** A period that is being summed. It is written only after the stored sums of the period have been loaded into it. */
 type Open = Period & { readonly sums: Sums; isLoaded: boolean }
 export type Span = { readonly sinceMs: number; readonly untilMs: number }
 export type HostedVm = Omit<UsageRow, 'amounts'> & Pick<Resources, 'diskMiB'>
@@ -60,7 +60,7 @@ export const hostedAt = ({ vms }: SiteState, host: string): HostedVm[] =>
     .filter((vm) => vm.host === host)
     .map((vm) => ({ id: vm.id, name: vm.name, project: projectOf(vm), diskMiB: sizeOf(vm).diskMiB }))
 
-/** `guest` and `values` are absent for a VM that is off. */
+/** Returns a VM's usage during an interval of `ms`. `guest` and `values` are absent for a VM that is off. */
 export function usedIn(
   ms: number,
   { diskMiB, ...vm }: HostedVm,
@@ -81,7 +81,10 @@ export function usedIn(
   return { ...vm, amounts: AMOUNTS.map((amount) => perHour[amount] * hours) }
 }
 
-/** The span that can be answered: whole hours, and whole days where the hours are no longer kept. Spans that met still meet. */
+/**
+ * Rounds a span to the stored periods: whole hours, or whole days where the hours have expired. Adjacent spans stay
+ * adjacent.
+ */
 export function keptSpan({ sinceMs, untilMs }: Span, nowMs: number): Span {
   const rounded = (atMs: number): number =>
     floorTo(
@@ -94,7 +97,7 @@ export function keptSpan({ sinceMs, untilMs }: Span, nowMs: number): Span {
 export class UsageLedger {
   readonly #store: HistoryStore
   #open: Open[] = []
-  /** Of the oldest reading that is not written. */
+  /** The time of the oldest reading that is not written yet. */
   #unwrittenMs: number | undefined
 
   constructor(store: HistoryStore) {
@@ -112,7 +115,10 @@ export class UsageLedger {
     for (const { sums } of this.#open) addRows(sums, rows)
   }
 
-  /** The next write makes up for one that fails, and the history of load reports the disk. */
+  /**
+   * Writes the open periods. A failure is ignored, because the next write makes up for it and the load history reports
+   * the unwritable disk.
+   */
   flush(): void {
     if (this.#unwrittenMs === undefined) return
     this.#unwrittenMs = undefined
@@ -171,7 +177,7 @@ function periodsOf({ sinceMs, untilMs }: Span): Period[] {
   return periods
 }
 
-/** None if the slot is empty or damaged, or has another period. */
+/** Returns the stored rows of a period, or no rows if its slot is empty, damaged or holds another period. */
 function rowsIn({ startMs }: Period, value: Uint8Array | undefined): readonly UsageRow[] {
   try {
     const found = value && stored.decode(value)

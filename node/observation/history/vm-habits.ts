@@ -1,9 +1,9 @@
 /**
- * What the recorded load of a VM says about its size. Each rule compares hourly means with a threshold; nothing is forecast.
- * test/bench/capacity.ts counts on public traces how often a finding still holds a week later.
+ * Judges from a VM's recorded load whether its size fits. Each rule compares hourly means with a threshold; nothing is
+ * forecast. test/bench/capacity.ts counts on public traces how often a finding still holds a week later.
  */
 
-/** Hourly means, the newest last; null while the guest did not run. CPU and memory are in percent of the VM's own. */
+/** Hourly means, the newest last; null while the guest did not run. CPU and memory are in percent of the VM's size. */
 type Hours = readonly (number | null)[]
 
 export type Habits = {
@@ -11,40 +11,49 @@ export type Habits = {
   readonly memoryMiB: number
   readonly cpu?: Hours | undefined
   readonly memory?: Hours | undefined
-  /** Bytes per second. */
+  /** The network traffic that the VM sent, in bytes per second. */
   readonly sent?: Hours | undefined
 }
 
 export type Habit = {
   readonly finding: 'idle' | 'too-large' | 'too-small' | 'unusual'
   readonly resource: 'cpu' | 'memory'
-  /** Of its busiest hour; for `too-small` the share of full hours; for `unusual` the mean of the last day. */
+  /**
+   * The load of the VM's busiest hour. For `too-small` it is the share of fully loaded hours, and for `unusual` the
+   * mean of the last day.
+   */
   readonly percent: number
   readonly days: number
   /** The lowest and the highest daily mean of the week before. */
   readonly usual?: [number, number]
-  /** CPUs, or MiB. */
+  /** The VM's present size, in CPUs or in MiB. */
   readonly size?: number
   readonly suggested?: number
 }
 
 const DAY = 24
 const WEEK = 7 * DAY
-/** Two weeks show a weekly job twice. */
+/** The length of the history that is judged. Two weeks show a weekly job twice. */
 export const HABIT_HOURS = 2 * WEEK
-/** A week with room for reboots. With less, a weekly job may not have run yet. */
+/**
+ * The shortest history that is judged: a week, less some hours for reboots. In a shorter time, a weekly job may not
+ * have run yet.
+ */
 const HOURS_MIN = WEEK - 8
 
-/** An operating system without work stays below both. */
+/** The CPU and network thresholds of an idle VM. An operating system without work stays below both. */
 const IDLE = { cores: 0.05, sentBytesPerSecond: 1_000 }
 /** The suggested size is this many times the busiest hour, whose mean hides shorter peaks. */
 const HEADROOM = { cpu: 3, memory: 1.5 }
 const MEMORY_STEP_MIB = 512
 const FULL = { percent: 90, shareOfHours: 0.1 }
-/** A day is unusual beyond the week's range by this factor and by these points: small loads double all the time. */
+/**
+ * A day is unusual if it lies outside the week's range both by this factor and by this many percentage points. The
+ * factor alone is not enough, because small loads often double.
+ */
 const UNUSUAL = { factor: 2, points: 10 }
 
-/** Undefined: its history is too short. */
+/** Returns the findings about a VM, or undefined if its history is too short. */
 export function habitsOf(vm: Habits): Habit[] | undefined {
   const cpu = known(vm.cpu)
   if (cpu.length < HOURS_MIN) return undefined
@@ -61,7 +70,10 @@ export function habitsOf(vm: Habits): Habit[] | undefined {
   ].filter((habit) => habit !== undefined)
 }
 
-/** Of CPUs only: a guest fills its memory with cache, so a full one says nothing. The last day tells that it still lacks them. */
+/**
+ * Finds a lack of CPUs, which must also show on the last day. Memory is not judged: a guest fills its memory with
+ * cache, so full memory says nothing.
+ */
 function tooSmall({ cpu = [], cpus: size }: Habits): Habit | undefined {
   const fullShare = (hours: number): number =>
     known(cpu.slice(-hours)).filter((percent) => percent >= FULL.percent).length / hours
@@ -70,7 +82,7 @@ function tooSmall({ cpu = [], cpus: size }: Habits): Habit | undefined {
   return { finding: 'too-small', resource: 'cpu', percent, days: 7, size, suggested: Math.ceil(1.5 * size) }
 }
 
-/** Less than half is not worth a restart. */
+/** Suggests a smaller size if that saves at least half. A smaller saving is not worth a restart. */
 function tooLarge(
   resource: Habit['resource'],
   hours: number[],
@@ -93,7 +105,7 @@ function unusual(resource: Habit['resource'], hours: Hours = []): Habit | undefi
   )
   const [low, high] = [Math.min(...week), Math.max(...week)]
   const isFarAbove = (a: number, b: number): boolean => a >= UNUSUAL.factor * b && a - b >= UNUSUAL.points
-  // Every restart of a guest frees its memory.
+  // A drop counts only for CPU, because every restart of a guest frees its memory.
   if (!isFarAbove(percent, high) && !(resource === 'cpu' && isFarAbove(low, percent))) return undefined
   return { finding: 'unusual', resource, percent, days: 7, usual: [low, high] }
 }

@@ -1,6 +1,7 @@
 /**
- * Sends spans to a collector, as OTLP over HTTP. OpenTelemetry's SDK batches and encodes them; the request goes through the host's proxy
- * as all others do. No job waits for it, and a batch that is not taken is dropped.
+ * Sends spans to a collector, as OTLP over HTTP. OpenTelemetry's SDK batches and encodes them; the request goes through
+ * the host's proxy like all web requests. No job waits for the request, and a batch that the collector does not accept
+ * is dropped.
  */
 import { ROOT_CONTEXT, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api'
 import { ExportResultCode } from '@opentelemetry/core'
@@ -14,11 +15,11 @@ import { VERSION } from '../../base/version.ts'
 import type { Config } from '../../base/config/config.ts'
 import { type Span, Spans } from './spans.ts'
 
-/** As OpenTelemetry's exporters wait. */
+/** The timeout of a request, the same as in OpenTelemetry's exporters. */
 const ANSWER_MS = 10_000
-/** For the last batch of a peer that stops. */
+/** The time that a stopping peer allows for its last batch. */
 const CLOSE_MS = 1_000
-/** Spans that wait behind a batch. A drain of 100 VMs makes about so many. */
+/** The most spans that may queue while a batch is sent. A drain of 100 VMs makes about this many. */
 const WAITING_MAX = 1_024
 
 export function openTraces(
@@ -28,7 +29,7 @@ export function openTraces(
 ): { readonly spans: Spans; readonly close: () => Promise<void> } {
   const closing = new AbortController()
   const exporter = exporterTo(config, closing.signal, note)
-  // The SDK takes ids only from its generator.
+  // The SDK takes ids only from its generator, so the next span's ids are passed through this variable.
   let next = { traceId: '', spanId: '' }
   const provider = new TracerProvider({
     resource: resourceFromAttributes({
@@ -72,7 +73,7 @@ function exporterTo(
   const url = new URL(config.endpoint)
   url.pathname = url.pathname.replace(/(\/v1\/traces)?\/?$/, '/v1/traces')
   const headers: Record<string, string> = { 'content-type': 'application/x-protobuf', 'user-agent': 'godwit' }
-  // Guides print them for OTEL_EXPORTER_OTLP_HEADERS, whose values are percent-encoded.
+  // Decode the values, because vendors' guides give headers for OTEL_EXPORTER_OTLP_HEADERS, which is percent-encoded.
   for (const [name = '', value = ''] of config.headers.map((header) => header.split(/=(.*)/)))
     headers[name] = value.replaceAll(/%[2-7][\da-f]/gi, decodeURIComponent)
   let isFailing = false

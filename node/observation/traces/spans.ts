@@ -1,9 +1,10 @@
 /**
- * Makes spans of what this peer sees. Ids are derived from the job or the revision, so peers add to one trace without a message.
+ * Makes trace spans from the events and fleet changes that this peer sees. Ids are derived from the job or the
+ * revision, so several peers add to one trace without exchanging messages.
  *
- *   job KIND ── the phases of a move      by the peer at which it ends
- *   rollout FLEET ─┬─ wave N              by the peer that leads the mesh when it ends; all peers note when it begins
- *                  └─ site STATE          by the leader of that site
+ *   job KIND ── the phases of a move      sent by the peer at which the span ends
+ *   rollout FLEET ─┬─ wave N              sent by the mesh's leader when the span ends; all peers note when it begins
+ *                  └─ site STATE          sent by the leader of that site
  */
 import { hash } from 'node:crypto'
 import type { SiteFleetState } from '../../../protocols/fleets.ts'
@@ -27,9 +28,9 @@ type Begun = Omit<Span, 'endMs'>
 export class Spans {
   readonly #peer: string
   readonly #send: (span: Span) => void
-  /** One for each running move, and two for each fleet. */
+  /** The spans that have begun and not ended: one for each running move, and two for each fleet. */
   readonly #open = new Map<string, Begun>()
-  /** Copies, because the log changes its state in place. */
+  /** The fleets as last seen. They are copies, because the state machine changes its state in place. */
   #fleets = new Map<string, MeshFleet>()
 
   constructor(peer: string, send: (span: Span) => void) {
@@ -70,7 +71,10 @@ export class Spans {
     this.#fleets = new Map(fleets.map((fleet) => [fleet.name, structuredClone(fleet)]))
   }
 
-  /** A state in which a site stays has no duration. */
+  /**
+   * Ends the span of the site's previous rollout state, and begins the next. A final state gets a span without
+   * duration.
+   */
   #sawSite({ fleet, revision, state, why }: EventParams<'fleet-site'>, atMs: number): void {
     const [key, listed] = [`site ${fleet}`, numbered(this.#fleets.get(fleet), revision)]
     this.#end(key, atMs)
@@ -105,7 +109,10 @@ function rootOf(subject: string): Pick<Span, 'parentId' | 'spanId' | 'traceId'> 
 
 const placeOf = (fleet: MeshFleet): string => `${candidateOf(fleet)?.number} ${fleet.wave}`
 
-/** Its file has the mesh, the fleet and the number. */
+/**
+ * Returns the key of a revision's trace. The hash of its file is unique, because the file names the mesh, the fleet and
+ * the number.
+ */
 const subjectOf = ({ file }: ListedRevision): string => file.image
 
 const numbered = (fleet: MeshFleet | undefined, wanted: number): ListedRevision | undefined =>
