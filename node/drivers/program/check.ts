@@ -1,4 +1,7 @@
-/** Runs the contract of every driver (node/drivers/contract/) with a driver program, and removes the workloads that it has made. */
+/**
+ * Tests a driver program against the contract that every driver must meet (node/drivers/contract/). Removes the
+ * workloads that the tests create.
+ */
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -23,16 +26,19 @@ export type Verdict = {
 type Terms = {
   readonly program: Program
   readonly spec: VmSpec
-  /** Asked when the settings name a workload that exists. */
+  /** Asks whether the check may use an existing workload. It is called when the settings name such a workload. */
   mayUseExisting(): Promise<boolean>
   /** Ends the check after the call in progress. */
   readonly signal: AbortSignal
   readonly lookMs?: number
 }
 
-/** As long as a peer gives a guest. */
+/** The time that a workload gets to shut down, which is as long as a peer gives a guest. */
 const GRACE_MS = 60_000
-/** The calls have their own limits, which name the cause. */
+/**
+ * The timeout for a change of state. It is long enough that a call to the program times out first, with an error that
+ * names the cause.
+ */
 const WAIT_MS = LIMITS_MS.create + LIMITS_MS.start + 2 * LIMITS_MS.inspect
 
 const DECLARED = ['pause', 'reset', 'load', 'crash'] as const
@@ -97,7 +103,7 @@ function reasonOf(
     : error.message
 }
 
-/** One case, with notes of its own. */
+/** Runs one test case of the contract, with its own folder for the driver's records (notes.ts). */
 class Trial {
   readonly #terms: Terms
   readonly #lacks: readonly Ability[]
@@ -115,7 +121,10 @@ class Trial {
     await run(new Host(await this.#open()))
   }
 
-  /** @returns What is left, and why. */
+  /**
+   * Kills and removes the workloads of this test case.
+   * @returns A message that names the workloads that could not be removed, with the reasons.
+   */
   async clear(): Promise<string | undefined> {
     const driver = await this.#opened()
     const left: string[] = []
@@ -143,7 +152,8 @@ class Trial {
     const { program, signal, spec } = this.#terms
     const driver = await this.#opened()
     const { guests } = driver
-    // A peer does not wait for the program here, and reports its workloads as unknown meanwhile.
+    // The check polls the program before each `inspect`. A peer does not wait for that poll, and reports the workloads
+    // as unknown meanwhile.
     const inspect = async () => {
       await driver.look()
       return toPromise(guests.inspect.bind(guests))
@@ -164,7 +174,7 @@ class Trial {
       machine: async () => {
         const vm = newId()
         this.#subjects.set(vm, subjectOf(vm, spec))
-        // It begins the looks at intervals.
+        // The first `inspect` starts the driver's periodic polling.
         await inspect()
         return { vm, name: spec.name, epoch: firstEpoch(0), spec, disks: [] }
       },
@@ -184,7 +194,7 @@ class Trial {
   }
 }
 
-/** As `vm delete` does. */
+/** Removes a workload with the same calls as `vm delete`. */
 async function remove({ disks, guests }: ProgramDriver, vm: VmId): Promise<void> {
   await toPromise<void>((done) => disks.remove(vm, done))
   await toPromise<void>((done) => guests.forget(vm, done))

@@ -1,7 +1,9 @@
 /**
- * A program of the operator as a driver (node/drivers/driver.ts). A program sends no events, so it is asked about all its workloads at intervals.
+ * Adapts an operator's program to the driver interface (node/drivers/driver.ts). A program sends no events, so the
+ * driver polls the state of all its workloads.
  *
- * Invariant: a call that also concerns the guests of other drivers is answered from memory. A program that hangs delays only its own workloads.
+ * Invariant: a call that also concerns the guests of other drivers is answered from memory. A program that hangs delays
+ * only its own workloads.
  */
 import { setMaxListeners } from 'node:events'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -17,25 +19,28 @@ import type { Description, Report } from './protocol.ts'
 import { Workload } from './workload.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 
-/** Twice for each reading of the history of load. */
+/** The interval at which the program is polled. It gives two polls for each sample of the load history. */
 const LOOK_MS = 5_000
-/** A program that lacks nothing is asked to describe itself once a minute. */
+/**
+ * The number of polls between two `describe` calls (one minute), as long as the program reports no missing
+ * prerequisite.
+ */
 const DESCRIBE_LOOKS = 12
 
 const PAST = { pause: 'paused', resume: 'resumed', reset: 'reset' } as const
 
 export type ProgramDriver = Driver & {
-  /** Asks the program now. */
+  /** Polls the program at once for the state of its workloads. */
   look(): Promise<void>
-  /** Workloads go on. */
+  /** Stops polling. The workloads keep running. */
   close(): Promise<void>
 }
 
 type Options = {
   readonly runtime: string
-  /** A text is its path. */
+  /** The driver program, or the path of its executable. */
   readonly program: string | Program
-  /** For notes.ts. */
+  /** The folder that holds a record of each workload (notes.ts). */
   readonly folder: string
   readonly lookMs?: number
 }
@@ -47,7 +52,7 @@ export async function openProgram({
   ...given
 }: Options): Promise<ProgramDriver> {
   const closed = new AbortController()
-  // One for each call in progress.
+  // Each call in progress adds an abort listener, so the number of listeners must not be limited.
   setMaxListeners(0, closed.signal)
   const program = typeof given.program === 'string' ? programAt(given.program, closed.signal) : given.program
   const notes = await openNotes(folder)
@@ -70,17 +75,24 @@ export async function openProgram({
     return workload
   }
 
-  /** What Godwit did not make is none of its business once its VM is deleted. */
+  /**
+   * Returns whether Godwit controls a workload. A workload that Godwit did not create is left alone once its VM is
+   * deleted.
+   */
   const isManaged = ({ note, vm }: Workload): boolean =>
     note.isMade || granted === undefined || granted.of(vm) !== undefined
 
-  /** Also those that this host has never started: they may run all the same. */
+  /**
+   * Returns the workloads that Godwit controls. This includes workloads that this host has never started, because they
+   * may run anyway.
+   */
   function managed(): Workload[] {
     for (const vm of granted?.vms() ?? []) {
       const grant = granted?.of(vm)
       if (grant === undefined) continue
       const workload = workloadOf(vm, grant)
-      // Under an older epoch one that is started from outside would be killed.
+      // A stopped workload follows its grant's epoch. Under an older epoch it would be killed if it were started
+      // outside Godwit.
       if (!workload.note.isAlive) workload.note = { ...workload.note, epoch: grant.epoch }
     }
     return [...workloads.values()].filter(isManaged)
@@ -116,7 +128,7 @@ export async function openProgram({
 
   const guests: Guests = {
     accelerator: 'none',
-    // The workloads of an earlier process of this peer are unknown at first, and come as events.
+    // After a restart of the peer, the state of each workload is unknown. The first poll reports the states as events.
     inspect: withDone(async () => {
       if (timer === undefined) {
         for (const each of managed())
@@ -187,7 +199,7 @@ const unsupported = withDone((..._args: unknown[]) =>
 )
 const nothing = withDone(async (..._args: unknown[]) => undefined)
 
-/** A spec without disks always has all of them. */
+/** The disk operations for driver programs. Their specs have no disks, so no disk is ever missing. */
 const NO_DISKS: Omit<Disks, 'remove'> = {
   prepare: (_vm, _state, done) => withDone(async () => [])(done),
   madeFrom: () => [],

@@ -1,4 +1,7 @@
-/** What a host remembers of each workload of a driver program, one file each. Written only when a workload is made, starts or ends. */
+/**
+ * Stores a host's record (a "note") of each workload of a driver program, in one file each. A note is written only when
+ * its workload is created, starts or ends.
+ */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { epoch } from '../../../protocols/epoch.ts'
@@ -8,14 +11,17 @@ import { PARTIAL, writeWhole } from '../../../storage/files/system/durable.ts'
 import { specText } from '../../state/vm-spec.ts'
 import { turnsByKey } from '../common/waits.ts'
 
-/** `epoch` and `spec`: of its last start. `isMade`: by the program's `create`. */
+/**
+ * The record of one workload. `epoch` and `spec` are from its last start. `isMade` is true if the program's `create`
+ * made the workload.
+ */
 const note = record({ epoch, spec: specText, isMade: boolean, isAlive: boolean })
 
 export type Note = Of<typeof note>
 
 export type Notes = {
   readonly found: ReadonlyMap<VmId, Note>
-  /** Undefined deletes it. */
+  /** Writes the record of a workload, or deletes the record if `note` is undefined. */
   write(vm: VmId, note: Note | undefined): Promise<void>
 }
 
@@ -27,7 +33,8 @@ export async function openNotes(folder: string): Promise<Notes> {
       if (vm.endsWith(PARTIAL)) await rm(join(folder, vm))
       else found.set(vm, note(JSON.parse(await readFile(join(folder, vm), 'utf8')), vm))
     } catch {
-      // The workload is found by its grant, and counts as one that Godwit did not make.
+      // An unreadable record is skipped. The workload is still found through its grant, and is treated as not created
+      // by Godwit.
     }
   }
   const inTurn = turnsByKey<VmId>()

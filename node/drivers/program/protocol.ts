@@ -1,10 +1,16 @@
-/** What a driver program is asked, and what it answers (docs/guides/driver-programs.md). Fields may be added; unknown ones are ignored. */
+/**
+ * Defines the requests to a driver program and its answers (docs/guides/driver-programs.md). Fields may be added, and
+ * unknown fields are ignored.
+ */
 import { z } from 'zod'
 import type { VmSpec } from '../../vm/spec.ts'
 
 export const PROTOCOL = 1
 
-/** The time limit of each verb. But for `migrate` they are below the deadlines of node/reconcile/steps.ts, so that a failure names the program. */
+/**
+ * The timeout of each command of the program. Except for `migrate`, the timeouts are shorter than the deadlines of
+ * node/reconcile/steps.ts, so that a failure names the program.
+ */
 export const LIMITS_MS = {
   describe: 20_000,
   inspect: 20_000,
@@ -17,19 +23,19 @@ export const LIMITS_MS = {
   resume: 20_000,
   reset: 20_000,
   resize: 20_000,
-  /** It may copy disks. */
+  /** A migration gets a whole day, because it may copy disks. */
   migrate: 24 * 3_600_000,
 } as const
 
 export type Verb = keyof typeof LIMITS_MS
 
-/** A kilobyte for each of a thousand workloads. */
+/** The most output that one call of the program may produce: a kilobyte for each of a thousand workloads. */
 export const OUTPUT_BYTES_MAX = 1024 ** 2
 
-/** Samples carry no more of a reason. */
+/** The longest failure reason that is kept. A host's samples cannot carry a longer reason. */
 const REASON_LENGTH_MAX = 200
 
-/** A program's text ends up on terminals. */
+/** Turns a program's text into one short line without control characters, because the text is shown on terminals. */
 export const oneLine = (text: string): string =>
   text
     .replaceAll(/[\p{Cc}\s]+/gu, ' ')
@@ -37,7 +43,7 @@ export const oneLine = (text: string): string =>
     .slice(0, REASON_LENGTH_MAX)
     .toWellFormed()
 
-// jq writes null for what it does not find.
+// Optional fields also accept null, because jq writes null for a missing value.
 const reason = z.string().transform(oneLine).nullish()
 const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER)
 const bytes = amount.transform(Math.round).nullish()
@@ -65,16 +71,16 @@ export const inspected = z.object({
 export type Description = z.infer<typeof described>
 export type Report = z.infer<typeof inspected>['workloads'][number]
 
-/** A workload, as the program gets it. */
+/** The description of a workload that is passed to the program. */
 export type Subject = {
   readonly id: string
   readonly name: string
   readonly cpus: number
   readonly memoryMiB: number
   readonly settings: Readonly<Record<string, string>>
-  /** For `resize`: which of `cpus` and `memoryMiB` an operator has changed. */
+  /** For `resize`, the fields (`cpus`, `memoryMiB`) that an operator has changed. */
   readonly changed?: readonly string[]
-  /** For `migrate`: the name of a peer. */
+  /** For `migrate`, the name of the destination peer. */
   readonly to?: string
 }
 

@@ -1,7 +1,8 @@
 /**
- * One workload of a driver program: its power, and what each report of the program means for it.
+ * Controls the power state of one workload of a driver program, and turns the program's reports into events.
  *
- * Invariants: only a report changes its state, never the success of a verb. `remove` is called only for what `create` has made.
+ * Invariants: only a report changes the workload's state, never the success of a command. `remove` is called only for a
+ * workload that `create` has made.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
@@ -15,9 +16,9 @@ import type { Note, Notes } from './notes.ts'
 import { type Report, type Subject, subjectOf, type Verb } from './protocol.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 
-/** Between two looks at a workload that shuts down. */
+/** The polling interval while a workload shuts down. */
 const ENDING_MS = 500
-/** A workload that is still booting misses the request. */
+/** The interval at which `stop` is repeated, because a workload that is still booting misses the request. */
 const STOP_AGAIN_MS = 10_000
 
 type Ports = {
@@ -33,13 +34,16 @@ export class Workload {
   readonly vm: VmId
   note: Note
   machine: Machine | undefined
-  /** The newest. */
+  /** The program's latest report about this workload. */
   report: Report | undefined
   readonly #ports: Ports
   readonly #inTurn = turns()
-  /** A report that was asked for before this is outdated. Infinite while a verb takes the workload through other states. */
+  /**
+   * Reports that were requested before this time are outdated. The value is infinite while a command takes the workload
+   * through intermediate states.
+   */
   #knownAtMs = 0
-  /** The end that this host has asked for. */
+  /** The way in which this host has asked the workload to end, if it has asked. */
   #ending: 'shutdown' | 'killed' | undefined
   #stopping: { readonly call: Promise<void>; readonly abort: AbortController } | undefined
 
@@ -66,11 +70,12 @@ export class Workload {
       this.#ports.emit({ kind: before === undefined ? 'found' : 'changed', machine: this.machine })
       return this.#noteAlive(true)
     }
-    // A workload that reboots is off for a moment. Taken for a shutdown, that would keep it off.
+    // A workload that reboots is off for a moment. Mistaking that for a shutdown would keep the workload off, so an
+    // unexpected end must be reported twice.
     const mayReboot = before !== undefined && this.#ending === undefined && last?.state !== report.state
     if (mayReboot || !this.note.isAlive) return
-    // One that ended while no peer ran may have lost its power with the host.
-    // One that was taken over and has vanished may have been moved. Its next start says so.
+    // Two more cases count as a crash. A workload that ended while the peer was down may have lost power with the host.
+    // An adopted workload that has vanished may have been moved, which its next start will report.
     const isLost = report.state === 'crashed' || (report.state === 'absent' && !this.note.isMade)
     const why = this.#ending ?? (before === undefined || isLost ? 'crashed' : 'shutdown')
     this.machine = this.#ending = undefined
@@ -86,7 +91,7 @@ export class Workload {
     return noted
   }
 
-  /** Takes over one that runs already. */
+  /** Starts the workload, creating it if necessary. A workload that already runs is adopted. */
   start({ epoch, spec }: MachineConfig): Promise<Machine> {
     return this.#unobserved(async () => {
       this.refuseIfAlive('started')
@@ -96,7 +101,7 @@ export class Workload {
       }
       await this.#stopping?.call.catch(() => {})
       await this.#resize(spec)
-      // First, so that a full disk fails before anything is made.
+      // The record is written first, so that a full disk fails the start before anything is created.
       await this.#write({ epoch, spec: writeSpec(spec) })
       let report = await this.#ask()
       if (report.state === 'absent') {
@@ -137,7 +142,7 @@ export class Workload {
         const report = await this.#lookAfter(this.#order('kill'), () => this.machine !== undefined)
         if (isAlive(report)) throw this.#unchanged('kill', report)
       } finally {
-        // A shutdown that is still awaited goes on.
+        // If the kill has failed, a shutdown that is still awaited continues.
         if (this.machine !== undefined) this.#ending = 'shutdown'
       }
     })
@@ -154,7 +159,10 @@ export class Workload {
     if (report.state !== wanted) throw this.#unchanged(verb, report)
   }
 
-  /** No report counts until the result is disposed of. Otherwise the host would start it again before the site has its new host. */
+  /**
+   * Has the program move the workload to the peer `to`. Reports are ignored until the caller disposes of the result.
+   * Otherwise this host would restart the workload before the site has recorded the new host.
+   */
   migrate(spec: VmSpec, to: string): Promise<Disposable> {
     const [moved, noted] = [Promise.withResolvers<Disposable>(), Promise.withResolvers<void>()]
     this.#unobserved(async () => {
@@ -184,7 +192,7 @@ export class Workload {
     })
   }
 
-  /** Leaves it as it is, and ends the wait for its shutdown. */
+  /** Stops tracking the workload without stopping it, and ends any wait for its shutdown. */
   release(): void {
     this.machine = this.#ending = undefined
   }
@@ -199,7 +207,10 @@ export class Workload {
       })
   }
 
-  /** Only what has changed since the note: one that was taken over has a size of its own. */
+  /**
+   * Applies a new CPU count or memory size. Only values that differ from the recorded spec are applied, because an
+   * adopted workload has a size of its own.
+   */
   async #resize(spec: VmSpec): Promise<void> {
     const changed = (['cpus', 'memoryMiB'] as const).filter((key) => spec[key] !== specOf(this.note)[key])
     if (changed.length === 0 || !(await this.#can('resize')) || (await this.#ask()).state === 'absent') return
@@ -212,7 +223,10 @@ export class Workload {
     return can.includes(verb)
   }
 
-  /** Outside of the turns: the call may last as long as the shutdown, and a kill does not wait for that. */
+  /**
+   * Calls the program's `stop` outside the workload's queue of commands. The call may last as long as the shutdown, and
+   * a kill must not wait for it.
+   */
   #stop(): Promise<void> {
     const abort = new AbortController()
     this.#stopping ??= {
@@ -222,7 +236,10 @@ export class Workload {
     return this.#stopping.call
   }
 
-  /** A verb also fails when the workload has just ended. So `matters` is asked after the look. */
+  /**
+   * Waits for a command, then inspects the workload. A command also fails when the workload has just ended, so its
+   * error is thrown only if `matters` still returns true after the inspection.
+   */
   async #lookAfter(call: Promise<void>, matters: () => boolean): Promise<Report> {
     await call.catch(() => {})
     const askedAtMs = performance.now()
@@ -259,7 +276,10 @@ export class Workload {
     return state === 'paused' ? { ...machine, state, paused: 'operator' } : { ...machine, state: 'running' }
   }
 
-  /** Without the write the next process of this peer only reports an end twice, or not at all. */
+  /**
+   * Records whether the workload runs. A failed write is ignored: at worst, the peer reports an exit twice or not at
+   * all after its restart.
+   */
   async #noteAlive(is: boolean): Promise<void> {
     if (this.note.isAlive !== is) await this.#write({ isAlive: is }).catch(() => {})
   }

@@ -1,4 +1,7 @@
-/** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement depends on these, so each sample reads them again. */
+/**
+ * Detects the firmware, CPU features and bridges that this host can offer to QEMU guests. Placement depends on them, so
+ * each sample reads them again.
+ */
 import { machine } from 'node:os'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
@@ -10,15 +13,15 @@ import { levelsWith } from '../../vm/cpu-levels.ts'
 import { installedArchs } from './architectures.ts'
 import { missingTools, TPM_TOOLS } from '../common/tools.ts'
 
-/** By what Linux says of the CPU, until QEMU has answered. */
+/** Returns the x86-64 CPU levels according to /proc/cpuinfo. They are used until the probe of QEMU has finished. */
 function levelsOfHost(): string[] {
   const flags = /^flags\s*:(.*)$/m.exec(textOf('/proc/cpuinfo'))?.[1]?.split(' ') ?? []
-  // Another architecture emulates its guests.
+  // A host without x86 flags has another architecture. It emulates x86-64 guests, with all features except AVX-512.
   if (flags.length === 0) return levelsWith((feature) => !feature.startsWith('avx512'))
   return levelsWith((feature) => flags.includes(feature.replace(/[.-]/, '_')))
 }
 
-/** By the names in node/placement/needs.ts. */
+/** Returns the virtual hardware that this host can provide, under the names that node/placement/needs.ts uses. */
 const hardwareOfHost = (): string[] => [
   ...installedArchs(),
   ...(installedFirmware({ arch: 'arm64' }) ? ['arm64-uefi'] : []),
@@ -26,7 +29,11 @@ const hardwareOfHost = (): string[] => [
   ...(missingTools(TPM_TOOLS).length === 0 ? ['tpm'] : []),
 ]
 
-/** @param features Those that guests can have. Emulation has others than the host's CPU, and KVM may have fewer. */
+/**
+ * Returns the abilities that this host publishes for placement.
+ * @param features The CPU features that guests can have. Under emulation they differ from the features of the host's
+ * CPU, and KVM may offer fewer.
+ */
 export function hostAbilities(features: readonly string[] | undefined): Abilities {
   const bridges = hostBridges().slice(0, HOST_BRIDGES_MAX)
   const cpuLevels =

@@ -1,4 +1,7 @@
-/** The program and the machine type for guests of each architecture. Only those of the host's own can run under KVM. */
+/**
+ * Names the QEMU program and the machine type for each guest architecture. Only guests of the host's own architecture
+ * can run under KVM.
+ */
 import { machine } from 'node:os'
 import type { Arch } from '../../vm/hardware.ts'
 import { programsOf } from '../common/tools.ts'
@@ -11,7 +14,10 @@ export const SYSTEMS = {
 export const installedArchs = (): Arch[] =>
   (['x86-64', 'arm64'] as const).filter((arch) => programsOf(SYSTEMS[arch].program).length > 0)
 
-/** The one that the host probes, and cannot do without. An arm64 host that has only the QEMU for x86-64 emulates all of its guests. */
+/**
+ * Returns the architecture whose QEMU this host probes and requires. An arm64 host that has only the QEMU for x86-64
+ * emulates all of its guests.
+ */
 export const mainArch = (): Arch =>
   machine() === 'aarch64' && installedArchs().join() !== 'x86-64' ? 'arm64' : 'x86-64'
 

@@ -1,18 +1,21 @@
 /**
- * Whether the cards of a guest get the queues of its layout (layouts/buses.ts). Only root can make a tap with several queues, because QEMU's
- * bridge helper makes none. Elsewhere a guest boots with one queue, and then keeps that through its live moves. Pure.
+ * Decides whether a guest's NICs get the multiple queues that its layout specifies (layouts/buses.ts). Only root can
+ * create a multiqueue tap, because QEMU's bridge helper cannot. On other hosts a guest boots with one queue, and keeps
+ * one queue through its live moves. The code is pure.
  */
 import { qemuFailure } from '../common/failures.ts'
 import { queuesOf } from './layouts/buses.ts'
 import type { QemuMachine } from './machine.ts'
 
-/** A machine lists this feature in `cards` if its cards have one queue, although its layout gives them more. */
+/** A machine lists this feature in `cards` if its NICs have one queue, although its layout gives them more. */
 const ONE_QUEUE = 'one-queue'
 
 /**
- * @param isPossible This host can make such taps.
- * @param isArriving Its memory comes from a machine with `cards`. Saved memory does not say which it had.
- * @returns `cards`: what the destination of its next move has to know.
+ * Returns whether a guest's NICs get multiple queues on this host.
+ * @param isPossible Whether this host can create multiqueue taps.
+ * @param isArriving Whether the guest's memory comes from another machine, which `cards` describes. Saved memory does
+ * not record the number of queues.
+ * @returns In `cards`, the NIC features that the destination of the next move has to know.
  * @throws GodwitError HYPERVISOR when the guest uses queues that it cannot have here.
  */
 export function queuesOn(

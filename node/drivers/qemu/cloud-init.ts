@@ -17,15 +17,19 @@ const AT = { volume: 16, end: 17, pathsLittle: 18, pathsBig: 19, root: 20, files
 
 type File = { readonly name: string; readonly content: Uint8Array }
 
-/** What a VM gets that names an address, and no user data. */
+/** The empty user data for a VM whose spec has an address but no user data. */
 const NO_USER_DATA = '#cloud-config\n{}\n'
 /**
- * Otherwise cloud-init sets up the network at the first boot alone, and a card that `vm set` adds stays down. Guests of earlier
- * layouts do not get it: their operators were told to change addresses inside. User data can override it.
+ * Vendor data that makes cloud-init set up the network at every boot. By default it does so only at the first boot, and
+ * a NIC that `vm set` adds stays down. Guests of layouts 1 and 2 do not get this data, because their operators were
+ * told to change addresses inside the guest. User data can override it.
  */
 const NETWORK_AT_EACH_BOOT = '#cloud-config\nupdates: { network: { when: [boot-new-instance, boot] } }\n'
 
-/** Undefined when the spec asks for nothing that cloud-init does. The seeds of machine layout 1 never change. */
+/**
+ * Returns a VM's seed image, or undefined if the spec needs nothing from cloud-init. The seeds of machine layout 1
+ * never change.
+ */
 export function cloudInitSeed(vm: VmId, spec: VmSpec): Uint8Array | undefined {
   const { cloudInit, machine = 1 } = spec
   const network = networkConfig(vm, spec)
@@ -42,7 +46,10 @@ export function cloudInitSeed(vm: VmId, spec: VmSpec): Uint8Array | undefined {
   )
 }
 
-/** @param files Sorted by name, as ISO 9660 requires. */
+/**
+ * Builds an ISO 9660 image with one directory.
+ * @param files The files, sorted by name as ISO 9660 requires.
+ */
 function isoImage(volume: string, files: readonly File[]): Uint8Array {
   let sector = AT.files
   const placed = files.map((file) => {
@@ -90,13 +97,16 @@ function volumeDescriptor(out: Buffer, volume: string, sectors: number): void {
   out.writeUInt32LE(AT.pathsLittle, 140)
   out.writeUInt32BE(AT.pathsBig, 148)
   record({ at: AT.root, bytes: SECTOR, directory: true, identifier: '\0', system: [] }).copy(out, 156)
-  // Optional names and dates: empty, which is spaces for names and zeros for dates.
+  // The optional names and dates stay empty, which means spaces for names and zeros for dates.
   out.fill(' ', 190, 813)
   for (let date = 813; date < 881; date += 17) out.fill('0', date, date + 16)
   out.writeUInt8(1, 881)
 }
 
-/** In both byte orders. Its one entry is the root directory: the length of its name, its sector, its parent, and its name. */
+/**
+ * The ISO 9660 path table, in both byte orders. Its only entry is the root directory: name length, sector, parent and
+ * name.
+ */
 const PATH_TABLE = { little: [1, 0, AT.root, 0, 0, 0, 1, 0, 0, 0], big: [1, 0, 0, 0, 0, AT.root, 0, 1, 0, 0] }
 
 type Entry = {
@@ -127,14 +137,14 @@ function record({ at, bytes, directory, identifier, system }: Entry): Buffer {
 const systemUse = (signature: string, payload: Uint8Array): Buffer =>
   Buffer.concat([Buffer.from(signature), Buffer.from([payload.length + 4, 1]), payload])
 
-/** SP: tells that system use entries are present. */
+/** The SP entry, which declares that system use entries are present. */
 const SHARING = systemUse('SP', Buffer.from([0xbe, 0xef, 0]))
-/** ER: tells that they follow Rock Ridge. */
+/** The ER entry, which declares that the system use entries follow Rock Ridge. */
 const EXTENSION = systemUse('ER', Buffer.concat([Buffer.from([10, 0, 0, 1]), Buffer.from('RRIP_1991A')]))
-/** NM: the file name in lower case. */
+/** Returns the Rock Ridge NM entry, which holds the file name in lower case. */
 const alternateName = (name: string): Buffer => systemUse('NM', Buffer.from(`\0${name}`, 'latin1'))
 
-/** PX: mode, link count, owner and group: owned by root, readable by all. */
+/** Returns the Rock Ridge PX entry (mode, link count, owner and group) for a file that root owns and all users can read. */
 function mode(directory: boolean): Buffer {
   const payload = Buffer.alloc(32)
   both32(payload, 0, directory ? 0o040555 : 0o100444)

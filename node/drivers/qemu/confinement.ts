@@ -1,12 +1,14 @@
 /**
- * Confines the QEMU of a peer that runs as root. Each VM has a user of its own, without an entry in /etc/passwd and without capabilities.
- * That user owns what the guest writes, and sees nothing else of the data folder (private-view.ts). Two folders serve what QEMU opens later:
+ * Confines the QEMU of a peer that runs as root. Each VM has a user of its own, without an entry in /etc/passwd and
+ * without capabilities. That user owns what the guest writes, and sees nothing else of the data folder
+ * (private-view.ts). Two folders hold the files that QEMU opens later:
  *
- *   sockets   QEMU makes its sockets here. It is sticky, so QEMU cannot replace those that root owns
+ *   sockets   QEMU makes its sockets here. It is sticky, so QEMU cannot replace the sockets that root owns
  *   lent      beside the first disk; has hard links to the files that the peer lends to QEMU. QEMU may only read the folder
  *
- * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect them by a symbolic link. The one
- * exception is the folder of its TPM, in which the peer follows no link (firmware-files.ts).
+ * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect their opens
+ * with a symbolic link. The one exception is the folder of its TPM, in which the peer follows no link
+ * (firmware-files.ts).
  */
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -35,9 +37,15 @@ import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
 import { lastErrorLine, programsOf, runTool } from '../common/tools.ts'
 
 const SCRIPT = join(import.meta.dirname, 'confine.sh')
-/** Ids that neither distributions nor systemd's containers use. The first is the group of all guests, which may read bases. */
+/**
+ * The range of user ids for guests, which neither distributions nor systemd's containers use. The first id is the group
+ * of all guests, which may read bases.
+ */
 const IDS = { first: 0x7000_0000, count: 2 ** 27 }
-/** QEMU prints its version in milliseconds; a busy host may need seconds to start the processes before it. */
+/**
+ * The timeout for a test run of a confined QEMU. QEMU prints its version in milliseconds, but a busy host may need
+ * seconds to start the wrapper processes.
+ */
 const TRIAL_MS = 15_000
 /** The sockets that QEMU makes at its start. */
 const SOCKETS = ['qmp', 'console', 'screen', 'agent'] as const
@@ -49,22 +57,22 @@ type Start = {
 
 type Confined = Start & {
   readonly confinement: Confinement
-  /** As this peer sees them. */
+  /** The disks with the paths that this peer sees, outside QEMU's mount namespace. */
   readonly disks: QemuMachine['disks']
-  /** Runs the program that follows it. */
+  /** The command prefix that runs a program in confinement. */
   readonly launcher: readonly string[]
 }
 
 type Terms = {
   readonly folder: MachineFolder
   readonly program: string
-  /** Such as /dev/kvm. */
+  /** The device nodes that QEMU must open, such as /dev/kvm. */
   readonly devices: readonly string[]
 }
 
 export type Attempt = { readonly confined?: Confined; readonly whyRoot?: string }
 
-/** Of file systems without owners or hard links, such as FAT, or NFS that does not trust root. */
+/** The error codes of file systems without owners or hard links, such as FAT, or NFS that does not trust root. */
 const UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EXDEV'])
 
 export async function confine(start: Start, terms: Terms): Promise<Attempt> {
@@ -79,19 +87,22 @@ export async function confine(start: Start, terms: Terms): Promise<Attempt> {
   }
 }
 
-/** @throws The error, unless it comes from such a file system. */
+/**
+ * Returns the reason why a guest's files cannot be given to its user.
+ * @throws The error itself, unless it means that the file system lacks owners or hard links.
+ */
 function whyNotGiven(error: unknown): string {
   const { code = '', message } = error as NodeJS.ErrnoException
   if (!UNSUPPORTED.has(code)) throw error
   return `its files cannot be given to another user: ${message}`
 }
 
-/** Why `confine` would fail for a guest with its files in `parent`. Leaves nothing there. */
+/** Returns the reasons why `confine` would fail for a guest whose files are in `parent`. Leaves no file behind. */
 export async function tryConfinement(parent: string, program: string): Promise<string[]> {
   await using trial = await mkdtempDisposable(join(parent, '.godwit-trial-'))
   const file = (name: string): string => join(trial.path, name)
   try {
-    // Without the user ids no file can be given to them either.
+    // The host is tested before the file system, because a change of owner also fails if the host lacks the user ids.
     const why = await whyUnconfined({ file }, program)
     if (why !== undefined) return [why]
     await appendFile(file('disk'), '')
@@ -106,10 +117,16 @@ export async function tryConfinement(parent: string, program: string): Promise<s
 const lentFolder = ({ disks }: QemuMachine, home: string): string =>
   `${disks[0]?.path ?? join(home, 'disks')}.lent`
 
-/** By the path of the program. A trial that has failed is made again at the next start. */
+/**
+ * The cached result of each program's confined test run, by the program's path. A failed run is repeated at the next
+ * start.
+ */
 const trials = new Map<string, Promise<string | undefined>>()
 
-/** Why this host cannot run `program` confined; undefined when it can. Containers may lack mount namespaces or user ids. */
+/**
+ * Returns why this host cannot run `program` confined, or undefined if it can. For example, a container may lack mount
+ * namespaces or user ids.
+ */
 async function whyUnconfined(
   folder: Pick<MachineFolder, 'file'>,
   program: string,
@@ -135,10 +152,11 @@ const userOf = (home: string): number =>
   IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
 
 /**
- * As `confine`, for a program that only serves disks, and gets its sockets as descriptors. No path has a symbolic link.
+ * Confines a program that only serves disks and gets its sockets as file descriptors, as `confine` does for QEMU. No
+ * path may contain a symbolic link.
  *
- * @param lent The folder through which it gets further files (`serverConfinement`).
- * @returns What runs the program that follows it; nothing where a guest would stay root too.
+ * @param lent The folder through which the program gets further files (`serverConfinement`).
+ * @returns The command prefix that confines the program. It is empty on a host where guests run unconfined too.
  */
 export async function confineServer(
   folder: MachineFolder,
@@ -162,14 +180,17 @@ export async function confineServer(
   return launcherOf(folder, { user, groups: [], capabilities: [] }, steps)
 }
 
-/** Of a program that `confineServer` was asked for; undefined if it has stayed root. */
+/** Returns the confinement that `confineServer` has set up for a program, or undefined if the program runs unconfined. */
 export const serverConfinement = (lent: string): Promise<Omit<Confinement, 'sockets'> | undefined> =>
   stat(lent).then(
     ({ gid }) => (gid > IDS.first ? { user: gid, lent } : undefined),
     () => undefined,
   )
 
-/** Gives the guest's files to its user. @returns The start with the paths that QEMU is to get. */
+/**
+ * Makes the guest's user the owner of the guest's files. Returns the start parameters with the paths that the confined
+ * QEMU must use.
+ */
 async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
   const { machine, paths } = await withoutLinks(start)
   const home = await realpath(folder.path)
@@ -225,7 +246,10 @@ async function giveFiles(start: Start, { folder, program, devices }: Terms): Pro
   }
 }
 
-/** A symbolic link may lie in a folder that is covered, or lead into one. */
+/**
+ * Resolves the symbolic links in a guest's paths. A link may lie in a folder that is hidden from QEMU, or lead into
+ * such a folder.
+ */
 async function withoutLinks({ machine, paths }: Start): Promise<Start> {
   const disks = await Promise.all(
     machine.disks.map(async ({ path, served, ...disk }) => ({
@@ -255,7 +279,7 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
 
 const realPlace = async (path: string): Promise<string> => join(await realpath(dirname(path)), basename(path))
 
-/** QEMU says which of its files is missing. */
+/** Returns the paths that exist. A missing file is no error here, because QEMU reports it by name. */
 const present = (paths: readonly string[]): string[] => paths.filter((path) => existsSync(path))
 
 async function emptyFolder(path: string, group: number, mode: number): Promise<void> {
@@ -279,7 +303,10 @@ async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
   return [shown('folder', tpm)]
 }
 
-/** A base that is served changes its socket, and gets its file later. Then QEMU sees the lent folder in place of that of the bases. */
+/**
+ * Returns the mounts through which QEMU sees its bases. A base that is served over NBD changes its socket and gets its
+ * file later. For such a base, the lent folder is mounted in place of the folder of the bases.
+ */
 async function baseViews(confinement: Confinement, { disks }: QemuMachine): Promise<Shown[]> {
   const views: Shown[] = []
   const bases: string[] = []
@@ -300,7 +327,10 @@ async function baseViews(confinement: Confinement, { disks }: QemuMachine): Prom
   return views
 }
 
-/** Where its hard link is, and where QEMU sees that. A link needs the file system of the socket, which is /tmp where paths are long. */
+/**
+ * Returns where the hard link to a base's socket lies (`at`) and where QEMU sees that link (`seen`). The link must be
+ * on the socket's file system, which is /tmp if the paths are long.
+ */
 function lentSocket(
   { lent, sockets }: Confinement,
   { index, base, socket }: ServedDisk,
@@ -311,7 +341,7 @@ function lentSocket(
     : { at, seen: at }
 }
 
-/** Lends what a served base has now: the socket of its newest server, and its file. */
+/** Gives a confined QEMU hard links to a served base's current socket and, once it exists, to the base's file. */
 export async function lendBase(confinement: Confinement, disk: ServedDisk): Promise<void> {
   const links = [
     [disk.socket, lentSocket(confinement, disk).at, 0o660],
@@ -325,7 +355,7 @@ export async function lendBase(confinement: Confinement, disk: ServedDisk): Prom
   }
 }
 
-/** `to keep`: for writing, and QEMU may open it again. */
+/** The way in which QEMU may use a lent file. With `to keep`, QEMU may write the file and open it again later. */
 export type Lending = 'to read' | 'to keep'
 
 /** Lets QEMU open a file, by default for writing, under the path that `open` gets. */
@@ -347,33 +377,43 @@ export async function lendFile(
   }
 }
 
-/** QEMU tries again when it finds no socket. */
+/** Replaces `at` with a hard link to `path`. This need not be atomic, because QEMU retries when it finds no socket. */
 async function linkTo(path: string, at: string): Promise<void> {
   await rm(at, { force: true })
   await link(path, at)
 }
 
-/** Once QEMU listens: it can no longer put a link to another socket of the host in the place of one of its own. */
+/**
+ * Makes root the owner of QEMU's sockets, once QEMU listens on them. QEMU then cannot replace a socket with a link to
+ * another socket of the host.
+ */
 export async function sealSockets({ sockets }: Confinement): Promise<void> {
-  // Layout 1 has no screen and no agent.
+  // A missing socket is ignored, because machine layout 1 has no screen and no guest agent.
   for (const name of SOCKETS) await lchown(join(sockets, `${name}.sock`), 0, 0).catch(() => {})
 }
 
-/** By the device's group where it has one, as /dev/kvm on most hosts; otherwise by a copy that only this QEMU sees. */
+/**
+ * Returns the groups and setup steps that let a confined QEMU open device nodes. QEMU joins a device's group where
+ * possible, as for /dev/kvm on most hosts. Otherwise it gets a private copy of the node.
+ */
 async function deviceAccess(devices: readonly string[]): Promise<{ groups: number[]; steps: string[] }> {
   const access = { groups: [] as number[], steps: [] as string[] }
   for (const device of devices) {
-    // QEMU says that it is missing.
+    // A missing device is skipped, because QEMU reports it.
     const { mode, gid } = await stat(device).catch(() => ({ mode: 0o666, gid: 0 }))
     if ((mode & 0o006) === 0o006) continue
-    // The group of one PCI device would open those of other guests too.
+    // QEMU never joins the group of a VFIO device, because that group also has access to the PCI devices of other
+    // guests.
     if ((mode & 0o060) === 0o060 && gid !== 0 && !device.startsWith('/dev/vfio/')) access.groups.push(gid)
     else access.steps.push('device', device, device)
   }
   return access
 }
 
-/** QEMU itself listens on forwarded ports, and takes no socket for them. */
+/**
+ * Returns whether the VM forwards a privileged port. QEMU then needs a capability, because it binds forwarded ports
+ * itself and cannot inherit their sockets.
+ */
 async function hasLowPorts({ spec }: QemuMachine): Promise<boolean> {
   const ports = forwardsOf(spec.nics).map(({ port }) => port)
   if (ports.length === 0) return false
@@ -399,6 +439,6 @@ async function launcherOf(
     [IDS.first, ...groups].join(','),
     ['-all', ...capabilities.map((name) => `+${name}`)].join(','),
   ]
-  // As a slave, the namespace does not keep file systems busy that the host unmounts.
+  // With slave propagation, the mount namespace does not keep file systems busy that the host unmounts.
   return ['unshare', '--mount', '--propagation', 'slave', '/bin/sh', SCRIPT, stage, ...rights, ...steps, '--']
 }

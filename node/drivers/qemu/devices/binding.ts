@@ -1,11 +1,14 @@
-/** Takes devices from the drivers of this host, and gives them back. */
+/** Unbinds devices from this host's kernel drivers for passthrough, and binds them again afterwards. */
 import { existsSync } from 'node:fs'
 import { runProgram } from '../../../base/program.ts'
 import { driverOf, namesIn, PCI, USB } from './sysfs.ts'
 
 export const VFIO = 'vfio-pci'
 
-/** In a process of its own, with a time limit: the driver of a GPU that is in use never lets go, and the write never returns. */
+/**
+ * Writes to sysfs from a child process with a timeout. The driver of a GPU that is in use never releases it, so the
+ * write may never return.
+ */
 async function write(path: string, input: string): Promise<void> {
   await runProgram(['tee', path], { input }).catch(({ message }: Error) => {
     throw new Error(`a write to ${path} has failed: ${message}`)
@@ -22,7 +25,10 @@ export async function takePci(address: string): Promise<void> {
   await write(`${PCI}/drivers/${VFIO}/bind`, address)
 }
 
-/** Also after a part of `takePci`, or of itself. @param driver The one that it had; empty for none. */
+/**
+ * Gives a PCI device back to the host's driver. It also works after an interrupted `takePci` or `returnPci`.
+ * @param driver The device's earlier driver, or an empty string if it had none.
+ */
 export async function returnPci(address: string, driver: string): Promise<void> {
   await write(`${PCI}/devices/${address}/driver_override`, '\n')
   if ((await driverOf(address)) === VFIO) await write(`${PCI}/drivers/${VFIO}/unbind`, address)

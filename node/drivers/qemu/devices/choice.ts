@@ -1,4 +1,7 @@
-/** Which of a host's devices an address means, and why no guest can have it. Pure. */
+/**
+ * Resolves a device address to a device of the host, or to the reason why no guest can use the device. The code is
+ * pure.
+ */
 import {
   type NamedDevices,
   parseDevice,
@@ -6,18 +9,18 @@ import {
   type UsbAddress,
 } from '../../../base/config/device-address.ts'
 
-/** `node` is another one each time that the device is plugged in. */
+/** A USB device of the host. Its device file, `node`, changes each time that the device is plugged in. */
 export type UsbDevice = {
   readonly port: string
   readonly id: string
   readonly serial: string
   readonly node: string
 }
-/** `group`: of the IOMMU; empty without one. */
+/** A PCI function with its IOMMU group. `group` is empty if the host has no IOMMU. */
 export type PciFunction = { readonly address: string; readonly group: string }
 export type Hardware = { readonly usb: readonly UsbDevice[]; readonly pci: readonly PciFunction[] }
 
-/** It has one of the three. */
+/** The result of resolving an address: either a USB device, or PCI functions, or the reason for a refusal. */
 export type Choice = {
   readonly usb?: UsbDevice
   readonly pci?: readonly PciFunction[]
@@ -27,7 +30,10 @@ export type Choice = {
 export const UNPLUGGED = 'it is unplugged or switched off'
 export const NO_IOMMU = 'the host has no IOMMU'
 
-/** @param named All names of the host, so that no device has two. */
+/**
+ * Returns the device that the address `text` selects.
+ * @param named All named devices of the host. A device that has two names is refused.
+ */
 export function choose(text: string, named: NamedDevices, { pci, usb }: Hardware): Choice {
   const address = parseDevice(text)
   if (address?.bus === 'pci') return choosePci(address.functions, pci)
@@ -47,7 +53,10 @@ export const namesOfUsb = (device: UsbDevice, named: NamedDevices): string[] =>
 const matches = (address: UsbAddress, device: UsbDevice): boolean =>
   (['id', 'serial', 'port'] as const).every((key) => (address[key] ?? device[key]) === device[key])
 
-/** The IOMMU cannot keep the members of a group apart, so a name has all of them or none. */
+/**
+ * Selects PCI functions. The IOMMU cannot isolate the members of a group from each other, so a named device must
+ * include whole groups.
+ */
 function choosePci(functions: readonly string[], all: readonly PciFunction[]): Choice {
   const own = all.filter(({ address }) => functions.includes(address))
   const missing = functions.find((each) => !own.some(({ address }) => address === each))

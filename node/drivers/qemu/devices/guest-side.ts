@@ -1,5 +1,5 @@
 /**
- * What QEMU gets for named devices, at addresses that no layout uses:
+ * Attaches the host's named devices to QEMU, at PCI addresses that no layout uses:
  *
  *   00:1c   a port for each PCI device, whose functions share the slot behind it
  *   00:1d   a USB controller. Its devices are plugged in while the guest runs, each at the port of its position in the spec
@@ -11,9 +11,12 @@ import type { Qmp } from '../qmp.ts'
 import type { PciFunction, UsbDevice } from './choice.ts'
 import type { Passed } from './terms.ts'
 
-/** Above those of the layouts' ports. */
+/** The first chassis number for passthrough ports. It is higher than the chassis numbers that the layouts use. */
 const FIRST_CHASSIS = 128
-/** A PCI device may write anywhere in the guest, so QEMU locks all its memory, and that of its screen and firmware besides. */
+/**
+ * The memory that QEMU may lock in addition to the guest's RAM. A PCI device may write anywhere in the guest, so QEMU
+ * also locks video memory and firmware.
+ */
 const LOCKED_BEYOND_MIB = 1_024
 
 export function passedFor(
@@ -41,10 +44,16 @@ export function passedFor(
 
 const children = z.array(z.object({ name: z.string() }))
 
-/** It names the node, so QEMU's list of devices tells a peer that has restarted what the guest has. */
+/**
+ * Returns the QEMU id of a USB device. The id contains the device file, so a restarted peer learns from QEMU's device
+ * list which devices the guest has.
+ */
 const idOf = (position: number, node: string): string => `host-usb${position}${node.replaceAll('/', '.')}`
 
-/** Which of `present` the guest has at that position. One that has left the host is removed from the guest. */
+/**
+ * Returns the device among `present` that is plugged into the guest at `position`. A device that was unplugged from the
+ * host is removed from the guest.
+ */
 export async function pluggedAt(
   qmp: Qmp,
   position: number,
@@ -54,7 +63,7 @@ export async function pluggedAt(
   const id = all.find(({ name }) => name.startsWith(idOf(position, '/')))?.name
   if (id === undefined) return undefined
   const device = present.find(({ node }) => idOf(position, node) === id)
-  // QEMU closes a device whose reset has failed.
+  // The device must still be attached, because QEMU closes a device whose reset has failed.
   if (
     device &&
     (await qmp.execute('qom-get', { path: `/machine/peripheral/${id}`, property: 'attached' })) === true
@@ -64,7 +73,10 @@ export async function pluggedAt(
   return undefined
 }
 
-/** @param user Of a confined QEMU, which owns the node only while it opens it. */
+/**
+ * Hot-plugs a USB device of the host into a guest.
+ * @param user The user of a confined QEMU, which owns the device file only while QEMU opens it.
+ */
 export async function plugUsb(
   qmp: Qmp,
   position: number,

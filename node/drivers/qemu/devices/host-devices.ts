@@ -3,8 +3,9 @@
  *
  *   free ──take──▶ claimed; PCI is bound to vfio-pci ──follow──▶ USB is plugged in whenever it is there ──release──▶ free
  *
- * A claim is a file in the VM's machine folder. It is written before a device is touched, so the next process of this peer gives back
- * whatever this one has taken. A guest keeps the addresses of its start when the configuration changes.
+ * A claim is a file in the VM's machine folder. It is written before a device is touched, so the peer can give the
+ * device back even after a restart. When the configuration changes, a guest keeps the device addresses with which it
+ * started.
  *
  * Invariant: no two claims overlap, whatever the site's log says, and a claim ends only after its guest.
  */
@@ -27,25 +28,31 @@ import { passedFor, pluggedAt, plugUsb } from './guest-side.ts'
 import { CLAIM_FILE, type DeviceOptions, type Passed, type Running } from './terms.ts'
 import { driverOf, namesIn, readPci, readUsb, textOf, whyNeeded } from './sysfs.ts'
 
-/** A printer takes about as long to start. */
+/** The interval at which the host's devices are polled. A printer takes about as long to start. */
 const LOOK_MS = 2_000
-/** PCI devices seldom come and go, and a server has hundreds. */
+/** The time for which the list of PCI devices is cached. They seldom change, and a server has hundreds. */
 const PCI_MS = 60_000
-/** A guest that has ended holds its lock until the kernel has reset its devices, and freed its memory. */
+/**
+ * The time to wait for the lock of a guest that has ended. The lock is held until the kernel has reset the guest's
+ * devices and freed its memory.
+ */
 const END_SECONDS = 5
 
 const pairs = z.array(z.tuple([z.string(), z.string()]))
-/** `devices`: names with addresses. `drivers`: the PCI functions that are taken from the host, with the drivers that they had. */
+/**
+ * A guest's claim on devices. `devices` pairs each name with its address. `drivers` pairs each PCI function taken from
+ * the host with its earlier driver.
+ */
 const claimSchema = z.object({ boot: z.string(), vm: z.string(), devices: pairs, drivers: pairs })
 type Claim = z.infer<typeof claimSchema>
 
-/** `nodes`: of the USB devices that it has, by their position. */
+/** A running guest with its claim. `nodes` holds the device files of its plugged USB devices, by position in the spec. */
 type Followed = { readonly guest: Running; readonly claim: Claim; readonly nodes: (string | undefined)[] }
 
 export class HostDevices {
   faults: { device: string; why: string }[] = []
   readonly #options: DeviceOptions
-  /** By machine folder. */
+  /** The running guests that have claimed devices, by the path of their machine folder. */
   readonly #followed = new Map<string, Followed>()
   readonly #changing = turns()
   readonly #looking = turns()
@@ -61,12 +68,18 @@ export class HostDevices {
     this.#isClosed = true
   }
 
-  /** Refuses as `take` would, and takes nothing. Other guests are left out: the site's log knows who holds a device. */
+  /**
+   * Throws the errors that `take` would throw, without taking a device. Claims of other guests are ignored, because the
+   * site's log records which VM holds a device.
+   */
   async check(spec: VmSpec): Promise<void> {
     await this.#find(spec, [])
   }
 
-  /** A guest starts without a USB device that is absent, but not without a PCI device. Call `release` after a failure too. */
+  /**
+   * Claims the devices of a guest that is about to start. A missing USB device is tolerated, but a missing PCI device
+   * is an error. Call `release` after a failure too.
+   */
   async take({ name: vm, spec }: QemuMachine, folder: MachineFolder): Promise<Passed> {
     await this.release(folder)
     return this.#changing(async () => {
@@ -108,14 +121,17 @@ export class HostDevices {
     return { devices, pci }
   }
 
-  /** For a guest that has started, or was found running. */
+  /** Begins to hot-plug USB devices into a guest that has started or was found running. */
   async follow(guest: Running): Promise<void> {
     const claim = await readClaim(guest.folder.path)
     if (claim !== undefined) this.#followed.set(guest.folder.path, { guest, claim, nodes: [] })
     void this.look()
   }
 
-  /** Does nothing while a guest runs: the kernel would pull the device out of it. */
+  /**
+   * Gives a guest's devices back to the host. Does nothing while the guest runs, because the kernel would pull the
+   * devices out of the guest.
+   */
   async release(folder: MachineFolder): Promise<void> {
     const claim = await readClaim(folder.path)
     if (claim !== undefined && !(await revokePermit(folder, END_SECONDS))) return
@@ -138,7 +154,7 @@ export class HostDevices {
     for (await idle(LOOK_MS); !this.#isClosed; await idle(LOOK_MS)) await this.look()
   }
 
-  /** Finds the faults, and plugs in what has come. Never rejects. */
+  /** Updates the list of device faults, and plugs newly connected USB devices into their guests. Never rejects. */
   look(): Promise<void> {
     return this.#looking(async () => {
       const named = Object.entries(this.#options.named)
@@ -155,7 +171,10 @@ export class HostDevices {
     })
   }
 
-  /** @returns Why the guest lacks the device. It keeps the one that it has when a second of that kind comes. */
+  /**
+   * Plugs a USB device into a guest, or returns why the guest lacks the device. The guest keeps its current device when
+   * a second matching device appears.
+   */
   async #plug(
     { guest, nodes }: Followed,
     position: number,
@@ -189,7 +208,7 @@ export class HostDevices {
   }
 }
 
-/** A boot ends every claim. */
+/** Reads the claim in a machine folder. A claim from an earlier boot of the host is ignored. */
 async function readClaim(folder: string): Promise<Claim | undefined> {
   const claim = await readJson(join(folder, CLAIM_FILE), claimSchema)
   return claim && claim.boot === (await bootId()) ? claim : undefined

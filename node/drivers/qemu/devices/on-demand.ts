@@ -1,4 +1,7 @@
-/** The named devices of this host as the hypervisor uses them. A host that has none does not load their code (host-devices.ts). */
+/**
+ * Gives the hypervisor access to this host's named devices. The implementation (host-devices.ts) is loaded only on a
+ * host that has such devices.
+ */
 import { existsSync } from 'node:fs'
 import type { Abilities } from '../../../../protocols/telemetry/messages.ts'
 import type { VmSpec } from '../../../vm/spec.ts'

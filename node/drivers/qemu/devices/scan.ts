@@ -1,13 +1,16 @@
-/** The devices of this host as `device scan` and `doctor` show them. Needs no peer. */
+/** Lists and checks this host's devices for `device scan` and `doctor`. It works without a running peer. */
 import { runProgram } from '../../../base/program.ts'
 import { type NamedDevices, overlap, pciAddress } from '../../../base/config/device-address.ts'
 import { choose, namesOfUsb, NO_IOMMU, UNPLUGGED } from './choice.ts'
 import { driverOf, PCI, readPci, readUsb, textOf, USB, whyNeeded } from './sysfs.ts'
 
-/** `port`: the other address of a USB device. `why`: no guest can have it now. */
+/**
+ * One row of a scan. `port` is a USB device's alternative address by port. `why` is the reason, if any, why no guest
+ * can use the device at present.
+ */
 export type FoundDevice = Readonly<Record<'address' | 'port' | 'name' | 'description' | 'why', string>>
 
-/** The members of an IOMMU group are one row. */
+/** Lists the host's USB and PCI devices. The members of an IOMMU group share one row. */
 export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
   const found: FoundDevice[] = []
   const usb = await readUsb()
@@ -38,7 +41,7 @@ export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
   return found
 }
 
-/** By udev's database of vendors and models, where the host has that. */
+/** Returns a description of a PCI device, from udev's database of vendors and models if the host has that database. */
 async function describePci(address: string): Promise<string> {
   const folder = `${PCI}/devices/${address}`
   const known = await runProgram(['udevadm', 'info', '--query=property', folder], {
@@ -58,7 +61,7 @@ const NEXT: Readonly<Record<string, string>> = {
     'switch on VT-d or AMD-Vi in the setup of the machine, and boot an Intel host with intel_iommu=on',
 }
 
-/** An empty `why`: a guest can have it. */
+/** Checks each named device. In the result, an empty `why` means that a guest can use the device. */
 export async function checkDevices(named: NamedDevices) {
   const hardware = { usb: await readUsb(), pci: await readPci() }
   const checked = Object.entries(named).map(async ([name, address]) => {

@@ -6,7 +6,10 @@ import type { Choice, PciFunction, UsbDevice } from './choice.ts'
 
 export const [USB, PCI] = ['/sys/bus/usb', '/sys/bus/pci']
 
-/** A device may go at any moment. Its texts are its own, so control characters are dropped. */
+/**
+ * Reads a sysfs attribute, or returns an empty string, since a device may vanish at any moment. Control characters are
+ * dropped, because the device supplies the text.
+ */
 export const textOf = (path: string): Promise<string> =>
   readFile(path, 'utf8').then(
     (text) => text.replaceAll(/\p{C}/gu, '').trim(),
@@ -19,7 +22,10 @@ export const driverOf = (address: string): Promise<string> => linkOf(`${PCI}/dev
 
 const HUB = '09'
 
-/** One read at a time: that of a serial number waits while its device is reset, and takes a thread meanwhile. */
+/**
+ * Lists the USB devices, except hubs. The reads are sequential, because reading a serial number blocks a thread while
+ * the device is being reset.
+ */
 export async function readUsb(): Promise<UsbDevice[]> {
   const found: UsbDevice[] = []
   for (const port of await namesIn(`${USB}/devices`)) {
@@ -32,10 +38,13 @@ export async function readUsb(): Promise<UsbDevice[]> {
   return found
 }
 
-/** Of the host, or between PCI buses: the kernel lets them share a group with a guest's device. */
+/**
+ * Matches the class of host bridges and PCI-to-PCI bridges. The kernel lets them share an IOMMU group with a guest's
+ * device.
+ */
 const BRIDGE = /^0x060[04]/
 
-/** Without bridges. */
+/** Lists the host's PCI functions, except bridges. */
 export async function readPci(): Promise<PciFunction[]> {
   const found: PciFunction[] = []
   for (const address of await namesIn(`${PCI}/devices`)) {
@@ -46,7 +55,10 @@ export async function readPci(): Promise<PciFunction[]> {
   return found
 }
 
-/** PCI addresses shift when a card is added, so a name may come to mean the host's own disk or network card. */
+/**
+ * Returns why the host itself needs a device, or undefined. PCI addresses shift when a card is added, so a name may
+ * come to mean the host's own disk or NIC.
+ */
 export async function whyNeeded({ pci = [], usb }: Choice): Promise<string | undefined> {
   const folders = usb ? [`${USB}/devices/${usb.port}`] : pci.map(({ address }) => `${PCI}/devices/${address}`)
   const real = (path: string): Promise<string> => realpath(path).catch(() => path)
@@ -60,7 +72,7 @@ export async function whyNeeded({ pci = [], usb }: Choice): Promise<string | und
     )
       return `the host uses it: its network interface ${name} is up`
   for (const name of await namesIn('/sys/block')) {
-    // A path to an NVMe disk has its controller in its name, and no node.
+    // An NVMe multipath entry such as nvme0c0n1 has no device file, so the controller part is removed from its name.
     const disk = `/dev/${name.replace(/^(nvme\d+)c\d+/, '$1')}`
     if ((await isBelow(`/sys/block/${name}`)) && (await isBusy(disk)))
       return `the host uses it: its disk ${disk} is mounted or held`

@@ -1,11 +1,14 @@
-/** What the hypervisor and the host's devices (host-devices.ts) give each other. */
+/** Defines the types that the hypervisor and the device passthrough (host-devices.ts) share. */
 import type { NamedDevices } from '../../../base/config/device-address.ts'
 import type { MachineFolder, MachineRecord } from '../../common/machine-folder.ts'
 import type { Qmp } from '../qmp.ts'
 
 export const CLAIM_FILE = 'devices.json'
 
-/** Arguments of QEMU, what runs before it as root, and the files in /dev that it opens. */
+/**
+ * The additions to QEMU's start for passthrough: its arguments, a command prefix that runs as root, and the files in
+ * /dev that QEMU opens.
+ */
 export type Passed = Readonly<Record<'args' | 'launcher' | 'nodes', readonly string[]>>
 
 export type Running = {
@@ -16,7 +19,7 @@ export type Running = {
 
 export type DeviceOptions = {
   readonly named: NamedDevices
-  /** Contains the machine folders. */
+  /** The folder that contains the machine folders. */
   readonly root: string
   readonly note: (text: string) => void
 }

@@ -1,6 +1,7 @@
 /**
- * QEMU's disks (node/drivers/disks.ts): each disk is a qcow2 overlay on a raw base file, which is written once for
- * each image (files/base-files.ts). Disks of VMs that are moving here are made by folder/staged-disks.ts.
+ * Implements the disk interface (node/drivers/disks.ts) for QEMU. Each disk is a qcow2 overlay on a raw base file,
+ * which is written once for each image (files/base-files.ts). Disks of VMs that are moving here are made by
+ * folder/staged-disks.ts.
  *
  *   held/                      the chunk store's links to files of this folder (storage/files/in-place/held-files.ts)
  *   id                         tells this folder from another one at its path (folder/folder-id.ts)
@@ -11,8 +12,8 @@
  *
  * Each pool has such a folder too (folder/folders.ts).
  *
- * Until a disk is merged (files/layers.ts), `image` in disks.json is the image of its base file: earlier versions delete bases that no
- * disks.json names.
+ * Until a disk is merged (files/layers.ts), `image` in disks.json is the image of its base file: earlier versions
+ * delete bases that no disks.json names.
  *
  * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
  * contains PARTIAL, then renamed.
@@ -42,27 +43,39 @@ import { diskPath, usedBytes } from './files/overlays.ts'
 import type { Disk } from './folder/staged-disks.ts'
 import { keepChanges } from './folder/emptying.ts'
 
-/** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
+/**
+ * The most data that is written into an overlay on a similar base when a disk is made from a recovery point, about a
+ * second of work. A disk that differs more from every base gets its own base.
+ */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
 
 /** The failures of a change of pool that leave the disks as they were: the pool lacks room, or a sector cannot be read. */
 const STAYING_CODES = ['QUOTA', 'DISK_FULL', 'CHUNK_MISSING', 'CHUNK_CORRUPT', 'IO']
 
-/** The folders of synchronous copies, by their names. */
+/** The operations on the disks of synchronous copies. Each copy is identified by the name of its folder. */
 type CopyDisks = {
   names(): string[]
   disksOf(name: string): readonly Disk[] | undefined
   folder(name: string): string
-  /** Whether it is in a pool, which may hang. */
+  /** Returns whether the copy is in a pool, whose file system may hang. */
   isPooled(name: string): boolean
-  /** Called once, with what lets a merge change the files of a copy, and with what reads those of a pool that has returned. */
+  /**
+   * Registers two callbacks, once. `withWriter` lets a merge change the files of a copy. `load` reads the copies of a
+   * pool that has become available again.
+   */
   follow(withWriter: WithWriter, load: () => Promise<void>): void
-  /** Resolves when the disks and their bases are complete and synced. */
+  /** Creates a copy, and resolves when its disks and their bases are complete and synced. */
   make(name: string, copy: NewCopy): Promise<void>
-  /** Before a program opens them. Waits for a base that an earlier version has deleted. */
+  /**
+   * Checks a copy's disks before a program opens them. If an earlier release has deleted a base, this waits until the
+   * base is written again.
+   */
   check(name: string): Promise<void>
   capture(name: string): Promise<DiskState>
-  /** @throws GodwitError ILLEGAL_STATE when the VM has disks here. */
+  /**
+   * Turns a copy into the disks of `vm`.
+   * @throws GodwitError ILLEGAL_STATE when the VM already has disks here.
+   */
   promote(name: string, vm: VmId, extras: Extras): Promise<void>
   remove(name: string): Promise<void>
 }
@@ -70,11 +83,11 @@ type CopyDisks = {
 export type QemuDisks = Disks<DiskFile> & {
   readonly copies: CopyDisks
   readonly capture: Capture
-  /** The files that have the images under a VM's overlays. */
+  /** Returns the base files under a VM's overlays, with their images. */
   basesOf(vm: VmId): { readonly image: ImageId; readonly path: string }[]
-  /** Called once, with what tells the pool in the spec of a VM. */
+  /** Registers, once, the function that returns the pool named in a VM's spec. */
   followPools(wishOf: DiskFolders['wishOf']): void
-  /** As `change`, while the guest runs. */
+  /** Applies disk changes as `change` does, but while the guest runs. */
   changeOpen(vm: VmId, changes: readonly DiskChange[], open: OpenDisks): Promise<void>
 }
 
@@ -85,10 +98,10 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   const [changingPool, background] = [turnsByKey<VmId>(), new Background(folders, settle)]
   const of = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.main
   const disksOf = (vm: VmId): Disk[] | undefined => of(vm).vms.get(vm)
-  /** Where the VM's disks are, or are to be made. */
+  /** Returns the folder that holds the VM's disks, or in which they will be created. */
   const homeOf = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.wished(vm)
 
-  /** No merge and no change of pool runs meanwhile. */
+  /** Runs `work` on a set of disks while no merge and no change of pool runs on them. */
   const alone = <T>(kind: Kind, name: string, work: (here: Inventory) => Promise<T>): Promise<T> =>
     changingPool(name, () =>
       folders.in(kind, name, (here) => here.upkeep.without(name, () => here.inTurn(() => work(here)))),
@@ -108,18 +121,25 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     })
   }
 
-  /** A VM whose disks cannot get into their next pool starts where they are. The loop that changes pools reports the failure. */
+  /**
+   * Tries to move a VM's disks into the pool of its spec. If they cannot get there, the VM starts where they are. The
+   * loop that changes pools reports the failure.
+   */
   async function settleOrStay(vm: VmId): Promise<void> {
     try {
       await settle(vm)
     } catch (error) {
-      // Disks in two pools must stay equal, because either may be the ones that are kept.
+      // The guest must not start while its disks are in two pools. The two copies must stay equal, because either may
+      // be kept.
       const isInOnePool = folders.all.filter(({ vms }) => vms.has(vm)).length === 1
       if (!isInOnePool || !STAYING_CODES.includes(failureOf(error).code)) throw error
     }
   }
 
-  /** After a change of pool that was interrupted at its end. One that was given up may still be deleting the old copy. */
+  /**
+   * Deletes the duplicate disks that remain when a change of pool is interrupted at its end. It first waits for an
+   * abandoned change, which may still be deleting the old copy.
+   */
   async function keepOneCopy(vm: VmId): Promise<void> {
     const holders = (): Inventory[] => folders.all.filter(({ vms }) => vms.has(vm))
     if (holders().length < 2) return
@@ -132,12 +152,13 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   async function ready(vm: VmId, state: DiskState, extras: Extras): Promise<DiskFile[]> {
     if (folders.all.length > 1) await settleOrStay(vm)
     return folders.making(homeOf(vm), 'vms', vm, async (here) => {
-      // After a failure `prepare` makes them, or names the cause.
+      // A failure of staging is ignored, because `prepare` then creates the disks or reports the cause.
       if (extras.origin !== undefined && !here.vms.has(vm))
         await here.stage(vm, state, NEAR_BYTES_MAX).catch(() => {})
       const inTurn = (): Promise<DiskFile[]> => here.inTurn(() => prepare(here, vm, state, extras))
       if (here.vms.has(vm) || here.staged.find(vm, state) !== undefined) return inTurn()
-      // On a host that is nearly full the bases take minutes, for which the disks of other VMs do not wait.
+      // The bases are opened outside the folder's queue. They take minutes on a nearly full host, and other VMs must
+      // not wait for that.
       await here.id.check()
       await using _bases = await here.expect(imagesOf(state))
       for (const { image } of state) await here.openBase(vm, image)
@@ -184,7 +205,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       foresee().catch(() => {})
     },
     unstage: withDone(async (vm: VmId) => {
-      // Those in a pool that is away go once it answers.
+      // An unavailable pool is not awaited. Its staged disks are deleted once it responds.
       const dropped = folders.all.map(async ({ pool = ALWAYS_THERE, staged }) => {
         const drop = staged.drop(vm)
         drop.catch(() => {})
@@ -221,7 +242,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       ...neededBy(disksOf(vm) ?? []),
       ...folders.all.flatMap(({ staged }) => staged.bases(vm)),
     ],
-    // Does not wait for changes to the disks of other VMs.
+    // A capture bypasses the folder's queue, so it does not wait for changes to the disks of other VMs.
     capture: (vm, done, moment) =>
       answer(
         captures.run(vm, moment, (turn) => folders.in('vms', vm, (here) => capture(here, 'vms', vm, turn))),
@@ -262,7 +283,7 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     ),
     dropKeptCopy: withDone((name: string) => alone('kept', name, (here) => here.delete('kept', name))),
     remove: withDone(async (vm: VmId) => {
-      // A crash may have left them in two pools.
+      // The removal repeats, because a crash may have left the disks in two pools.
       do await alone('vms', vm, (here) => remove(here, vm))
       while (disksOf(vm) !== undefined)
     }),
@@ -303,6 +324,6 @@ const keptIn = ({ kept, keptDetails }: Inventory): KeptCopy[] =>
   [...keptDetails].map(([name, details]) => {
     const disks = kept.get(name) ?? []
     const content = details.content.map((image, slot) => ({ image, bytes: disks[slot]?.bytes ?? 0 }))
-    // A VM id contains no dot.
+    // A VM id contains no dot, so the id is the part of the name before the first dot.
     return { name, vm: name.slice(0, name.indexOf('.')), neededImages: neededBy(disks), ...details, content }
   })

@@ -1,21 +1,28 @@
 /**
- * One capture of a VM at a time: two would end each other's access to the disks. A move does not wait for a recovery point. It ends the
- * point's capture, which fails with BUSY; the chunks that it has stored stay.
+ * Allows only one capture of a VM's disks at a time, because two captures would end each other's access to the disks. A
+ * move does not wait for a recovery point. It aborts the point's capture, which fails with BUSY and leaves its stored
+ * chunks in place.
  */
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { VmId } from '../../../../../protocols/ids.ts'
 import type { Moment } from '../../../moment.ts'
 
-/** Ends a capture, and resolves when it has let go of the guest. @param by What needs the guest, for people. */
+/**
+ * Aborts a capture, and resolves when the capture has released the guest.
+ * @param by The operation that needs the guest, as text for the error message.
+ */
 export type Preempt = (by: string) => Promise<void>
 
-/** Of a recovery point. */
+/** The handle of a running capture for a recovery point, through which the capture can be aborted. */
 export type Turn = { readonly moment: Moment; readonly signal: AbortSignal; readonly preempt: Preempt }
 
 export class CaptureTurns {
   readonly #running = new Map<VmId, Turn | undefined>()
 
-  /** @param moment Undefined for a move. */
+  /**
+   * Runs `work` as the VM's only capture.
+   * @param moment The options of a recovery point, or undefined for a move.
+   */
   async run<T>(
     vm: VmId,
     moment: Moment | undefined,

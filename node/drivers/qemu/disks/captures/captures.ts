@@ -20,13 +20,19 @@ import { isShortOfRoom } from '../merging/policy.ts'
 
 const WHAT = { vms: 'disk', kept: 'kept copy', copies: 'synchronous copy' } as const
 
-/** An overlay that has more is read in place. */
+/** The space that a departing VM's capture may use on a nearly full disk. An overlay with more data is read in place. */
 const LEAVING_BYTES = 2 * 1024 ** 2
 
-/** A point computes the ids at once if that hashes no more than this share of `store.mergeAfter`. That is 16 MiB by default. */
+/**
+ * A recovery point computes the chunk ids at once if that hashes no more than this share of `store.mergeAfter`. That is
+ * 16 MiB by default.
+ */
 const CHEAP_SHARE = 0.5
 
-/** A move, a backup or an export may be how a VM leaves a disk that fills. It may use half of the reserve, and a little of any rest. */
+/**
+ * Returns the share of the disk that a move, backup or export must leave free. These operations may be how a VM escapes
+ * from a full disk. So they may use half of the reserve, and a little of whatever space remains below that.
+ */
 async function reserveOfLeaving(path: string): Promise<number> {
   const { bavail, blocks, bsize } = await statfs(path)
   return Math.min(DISK_RESERVE_SHARE / 2, Math.max(bavail / 4, bavail - LEAVING_BYTES / bsize) / blocks)
@@ -48,7 +54,7 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   const place = { vm, folder: here.pathOf('vms'), stores: here.stores, turn, reserve, deltas }
   const read = async (heldBytes: readonly number[]): Promise<CapturedDisk[]> => {
     const guest = kind === 'vms' ? await here.runningGuest?.(vm) : undefined
-    // The daemon of a copy may run, and nothing relies on that capture.
+    // Synchronous copies are skipped, because their storage daemon may be running and nothing relies on their capture.
     if (guest === undefined && kind !== 'copies') await finishFreezes(vm, set.folder, set.disks())
     const sockets = await here.sockets(set.disks())
     const all = set.disks().map((disk, at) => ({
@@ -67,7 +73,7 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
   return here.upkeep
     .capturing(set, { signal: turn?.signal, deltaSlots }, read)
     .catch(async (error: unknown) => {
-      // What it has stored would keep guests from writing.
+      // The chunks of the failed capture are freed, because they would leave guests no space to write.
       if (failureOf(error).code === 'DISK_FULL') await here.held.freeSpace()
       throw error
     })

@@ -1,28 +1,37 @@
-/** Whether a scheduled recovery point stores a disk as a delta, or computes the ids of its chunks at once. */
+/** Decides whether a scheduled recovery point stores a disk as a delta, or computes the ids of its chunks at once. */
 import { DELTA_BYTES_MAX, DELTA_EXTENTS_MAX } from '../../../../../protocols/limits.ts'
 import { ChunkSet } from '../../../../../storage/images/chunk-set.ts'
 import { type DeltaLayout, layOutDelta } from '../../../../../storage/images/disk-delta.ts'
 import type { ChangedExtent, ChangedExtents } from '../../../../../storage/images/image-reader.ts'
 import type { DiskSize } from '../../../../../storage/images/merkle.ts'
 
-/** The ids are computed if that hashes at most this many bytes for each byte that has changed. Equal chunks are then stored only once. */
+/**
+ * Chunk ids are computed instead of a delta if that hashes at most this many bytes for each byte that has changed.
+ * Equal chunks are then stored only once.
+ */
 const HASHED_PER_CHANGED_BYTE = 4
-/** A delta is a second copy of its blocks, so it may take only this share of the room that is spare. */
+/** A delta is a second copy of its blocks, so it may take only this share of the spare disk space. */
 const SPARE_SHARE = 0.25
 
 export type DeltaTerms = {
-  /** The ids are also computed if that hashes no more than this, which costs about as much as the rest of a point. */
+  /**
+   * Chunk ids are always computed if that hashes at most this many bytes, which costs about as much as the rest of a
+   * recovery point.
+   */
   readonly cheapBytes: number
   readonly spareBytes: number
 }
 
 type Changes = {
   readonly sincePoint: ChangedExtents
-  /** The changes since the newest image that has ids. They are asked for only if the others would be cheap to hash. */
+  /**
+   * The changes since the newest image that has chunk ids. They are queried only if the changes in `sincePoint` would
+   * be cheap to hash.
+   */
   readonly sinceImage: ChangedExtents
 }
 
-/** Returns undefined if the ids are to be computed. */
+/** Returns the layout of the delta to store, or undefined if the chunk ids should be computed instead. */
 export async function chooseDelta(
   disk: DiskSize,
   { sinceImage, sincePoint }: Changes,

@@ -1,4 +1,4 @@
-/** QEMU's dirty bitmaps, in which it notes the blocks of a disk that are written. */
+/** Queries and changes QEMU's dirty bitmaps, which record the written blocks of a disk. */
 import { z } from 'zod'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { Extents } from '../../../../../storage/images/image-reader.ts'
@@ -13,7 +13,7 @@ const nodesSchema = z.array(
     file: z.string(),
     ro: z.boolean().default(false),
     image: z.object({ 'virtual-size': z.number(), 'backing-filename': z.string().optional() }),
-    /** Those of a job have no name. */
+    /** The node's dirty bitmaps. The bitmaps of a block job have no name. */
     'dirty-bitmaps': z
       .array(
         z.object({
@@ -27,16 +27,19 @@ const nodesSchema = z.array(
 )
 export type DiskNode = z.infer<typeof nodesSchema>[number]
 
-/** QEMU's disks and the files under them, with their bitmaps. */
+/** Returns QEMU's block nodes (the disks and the files under them) with their bitmaps. */
 export const nodesOf = async (qmp: Qmp, timeoutMs?: number): Promise<DiskNode[]> =>
   nodesSchema.parse(await qmp.execute('query-named-block-nodes', { flat: true }, timeoutMs))
 
 const TOP = /^disk(\d+)(?:-top(\d+))?$/
 
-/** As QEMU names the file of a node that was added without the backing file in its header. */
+/** Matches the file name that QEMU reports for a node that was added without the backing file that its header names. */
 const UNATTACHED = /"backing": null/
 
-/** By slot, the node that takes the guest's writes (../merging/graph.ts). QEMU may fail to make the one before it read-only, and says nothing. */
+/**
+ * Returns the node that receives the guest's writes for each disk slot (../merging/graph.ts). The node's number
+ * decides, because QEMU may silently fail to make the previous top node read-only.
+ */
 export function topsAmong(nodes: readonly DiskNode[]): Map<number, DiskNode> {
   const named = nodes.flatMap((node) => {
     const [, slot, number = 0] = TOP.exec(node['node-name']) ?? []
@@ -53,7 +56,7 @@ export function topOf(nodes: readonly DiskNode[], slot: number): DiskNode {
   return top
 }
 
-/** Part of a transaction. */
+/** One action of a QMP transaction. */
 export type Action = { readonly type: string; readonly data: Readonly<Record<string, unknown>> }
 
 export const bitmapAction = (verb: string, node: string, name: string, more: object = {}): Action => ({
@@ -61,13 +64,13 @@ export const bitmapAction = (verb: string, node: string, name: string, more: obj
   data: { node, name, ...more },
 })
 
-/** Adds to the bitmap `target` what the others have. */
+/** Returns the action that merges `bitmaps` into the bitmap `target`. */
 export const mergeAction = (node: string, target: string, bitmaps: readonly string[]): Action => ({
   type: 'block-dirty-bitmap-merge',
   data: { node, target, bitmaps },
 })
 
-/** The NBD context that has a bitmap. */
+/** Returns the name of the NBD metadata context that exposes a bitmap. */
 export const contextOf = (bitmap: string): string => `qemu:dirty-bitmap:${bitmap}`
 
 export const extentsOf =
@@ -77,6 +80,6 @@ export const extentsOf =
       if (isWanted(flags)) each({ start, length })
     })
 
-/** The blocks that are noted in an exported bitmap. */
+/** Returns the extents that an exported bitmap marks as dirty. */
 export const changedIn = (content: NbdExport, bitmap: string): Extents =>
   extentsOf(content, contextOf(bitmap), (flags) => flags === IS_DIRTY)

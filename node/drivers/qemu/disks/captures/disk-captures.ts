@@ -1,9 +1,10 @@
 /**
- * Stores the content of a VM's disks as images. Only what has changed since an earlier image is read: since the last
- * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base. A scheduled point may store a delta in
- * place of an image (delta-choice.ts).
+ * Stores the content of a VM's disks as images. A capture reads only the blocks that have changed since the last
+ * capture, if QEMU has tracked them (frozen-disks.ts). Otherwise it reads all changes since the disk was made from its
+ * base. A scheduled recovery point may store a delta instead of an image (delta-choice.ts).
  *
- * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
+ * A large disk takes hours, so a capture's timeout counts from its last read. QMP, NBD and qemu-img have shorter
+ * timeouts of their own.
  */
 import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -44,29 +45,35 @@ import type { ReadAround } from '../../../../../storage/files/import/damaged-chu
 import { readByBlocks } from '../../../../../storage/files/system/bad-sectors.ts'
 import { isReadError } from '../../../../../storage/nbd/wire.ts'
 
-/** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
+/**
+ * The time without progress after which a capture fails. Between two reads the store writes some MiB, or the image's
+ * manifest, to a disk that guests may keep busy.
+ */
 const STALL_MS = 300_000
 
-/** `image`: the image under its overlays, which are one unless `overlays` says otherwise. */
+/** A disk to capture. `image` is the image under its overlays, and `overlays` is their number, 1 by default. */
 type DiskToCapture = Overlay & { readonly image: ImageId; readonly overlays?: number }
 
 type Place = {
   readonly vm: VmId
-  /** For temporary files. After a crash they are found by PARTIAL in their name. */
+  /** The folder for temporary files. After a crash they are recognised by PARTIAL in their names. */
   readonly folder: string
   readonly stores: DeltaStores
-  /** Without these terms no delta is made. */
+  /** The limits for storing a disk as a delta. If they are absent, no delta is made. */
   readonly deltas?: DeltaTerms | undefined
-  /** Of a recovery point. */
+  /** The options and abort signal of the recovery point, if the capture is for a recovery point. */
   readonly turn?: Turn | undefined
   /** The capture ends with DISK_FULL when no more than this share of the file system at `path` is free: guests may write there too. */
   readonly reserve?: { readonly path: string; readonly share: number }
   readonly onProgress?: OnProgress
-  /** STALL_MS by default. */
+  /** The time without progress after which the capture fails, STALL_MS by default. */
   readonly stallMs?: number
 }
 
-/** All disks as they are now. A guest that runs goes on. @throws GodwitError DISK_FULL; TIMEOUT if the store hangs. */
+/**
+ * Stores the current content of all disks of a VM. A running guest keeps running.
+ * @throws GodwitError DISK_FULL; TIMEOUT if the store hangs.
+ */
 export async function captureDisks(
   guest: RunningGuest | undefined,
   disks: readonly DiskToCapture[],
@@ -90,7 +97,10 @@ export async function captureDisks(
 
 type PointPlace = Place & { readonly turn: Turn }
 
-/** The guest is held only until the moment is fixed, not while the disks are stored. */
+/**
+ * Captures a running guest's disks for a recovery point. The guest is frozen or paused only while the point in time is
+ * fixed, not while the disks are stored.
+ */
 function capturePoint(
   guest: RunningGuest,
   disks: readonly DiskToCapture[],
@@ -106,8 +116,8 @@ function capturePoint(
 }
 
 /**
- * QEMU gives up the disks when it has written the memory, so they are stored before that, while the guest is stopped. A capture of the
- * running guest goes first, which leaves little for then.
+ * Captures a guest's disks and memory. QEMU releases the disks once it has saved the memory, so the disks are stored
+ * first, while the guest is paused. An earlier capture of the running guest leaves little to store during that pause.
  */
 async function captureWithMemory(
   guest: RunningGuest,
@@ -131,7 +141,7 @@ async function captureWithMemory(
   return captured
 }
 
-/** As they were at one moment. */
+/** Stores the disks of a running guest as they were at a single moment. */
 async function captureRunning(
   guest: RunningGuest,
   disks: readonly DiskToCapture[],
@@ -169,7 +179,8 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
   if (turn) for (const stage of STAGES) await meet(turn, stage)
   const captured: CapturedDisk[] = []
   for (const disk of disks) {
-    // A disk that is in use is refused below.
+    // `qemu-img info` fails for a disk that is in use. That failure is ignored, because `openOverlay` refuses such a
+    // disk below.
     const info = disk.isShared ? undefined : await qemuImg('info', '-f', 'qcow2', '--output=json', disk.path)
     const bitmap = info?.code === 0 ? storedBitmap(info.stdout) : undefined
     const noted = bitmap === undefined ? [] : [`--bitmap=${bitmap}`]
@@ -188,7 +199,10 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
   return captured
 }
 
-/** What is late cannot be cancelled, and does no harm: the caller closes the disk, so its next read fails. */
+/**
+ * Stores one disk as a delta or an image. Work that has timed out cannot be cancelled, but does no harm: the caller
+ * closes the disk, so the next read fails.
+ */
 function ingestDisk(disk: DiskToCapture, frozen: FrozenDisk, place: Place): Promise<CapturedDisk> {
   const { onProgress: report, reserve, stallMs = STALL_MS, stores, turn } = place
   const checkRoom = async (): Promise<void> => reserve && keepReserve(reserve.path, reserve.share)
@@ -210,7 +224,10 @@ type Changes = { readonly base: Manifest; readonly changed: ChangedExtents }
 type Stored = Omit<CapturedDisk, 'overlayBytes'>
 type Options = Pick<ImportOptions, 'onProgress' | 'signal'> & { readonly checkRoom: () => Promise<void> }
 
-/** Without the image of the last capture, which may have been deleted since, all that is in the overlay counts as changed. */
+/**
+ * Returns an earlier image of a disk and the extents that have changed since. If the image of the last capture has been
+ * deleted, everything in the overlay counts as changed.
+ */
 async function changesSinceImage(
   { image, overlays = 1 }: DiskToCapture,
   { changes, content, written }: FrozenDisk,
@@ -222,7 +239,10 @@ async function changesSinceImage(
   return { base: await manifestOf(image, stores), changed: markZeros(content, written(overlays)) }
 }
 
-/** Returns undefined if the disk is to be stored as an image. That is also so after a bad sector, which only an image can record. */
+/**
+ * Stores a disk as a delta, or returns undefined if it must be stored as an image. A bad sector also requires an image,
+ * because a delta cannot record it.
+ */
 async function storeAsDelta(
   { image, overlays = 1 }: DiskToCapture,
   { content, sincePoint }: FrozenDisk,
@@ -257,7 +277,8 @@ async function storeAsImage(
   { reserve, stores, turn }: Place,
   { checkRoom, ...options }: Options,
 ): Promise<Stored> {
-  // A crash may have come between the growth of a disk and its record.
+  // The size comes from QEMU, because the peer may have crashed after growing the disk and before recording the new
+  // size.
   const { bytes } = content
   const read: ReadAround = async (at, into) => {
     await checkRoom()

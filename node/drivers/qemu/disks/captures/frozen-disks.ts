@@ -46,45 +46,55 @@ import type { Qmp } from '../../qmp.ts'
 export const SINCE = 'godwit-since-'
 export const SENT = 'godwit-sent-'
 export const NEXT = 'godwit-next'
-/** NBD context that tells which file holds an extent: 0 none, 1 the topmost one. */
+/** The NBD context that reports which file of the backing chain holds an extent: 0 for no file, 1 for the topmost file. */
 export const DEPTH = 'qemu:allocation-depth'
-/** A job ends once the writes that it copies are done. */
+/** The timeout for cancelling a backup job. The job ends once the writes that it is copying are done. */
 const JOB_MS = 30_000
 
 /** The QEMU of a running guest. */
 export type RunningGuest = {
   readonly qmp: Qmp
-  /** Where QEMU may listen for this process. */
+  /** The socket path at which QEMU's NBD server may listen for the peer. */
   readonly socket: string
-  /** QEMU has one NBD server, so one operation at a time reads the disks. Returns what ends it. @throws GodwitError BUSY */
+  /**
+   * Reserves QEMU's only NBD server for one operation, and returns the function that releases it.
+   * @throws GodwitError BUSY
+   */
   readonly use: (by: string) => () => void
   /** Lets QEMU open a file, by default for writing, under the path that `open` gets. */
   readonly lend: (path: string, open: (path: string) => Promise<unknown>, how?: Lending) => Promise<void>
-  /** Runs a change of the files under its disks. Without it nothing else changes its nodes. @throws GodwitError BUSY */
+  /**
+   * Runs `work`, which changes the files under the guest's disks, while nothing else changes QEMU's block nodes. It is
+   * absent if nothing else ever changes them.
+   * @throws GodwitError BUSY
+   */
   readonly whileSteady?: (work: () => Promise<void>) => Promise<void>
-  /** Where QEMU may connect to this process. */
+  /** The socket path at which the peer listens to receive the guest's memory from QEMU. */
   readonly memorySocket: string
   readonly name: string
   readonly engine: Engine | undefined
-  /** A move or a shutdown of the guest calls `preempt` first, until the returned function is called. */
+  /** Registers `preempt` to be called before a move or shutdown of the guest. Returns the function that unregisters it. */
   readonly yields: (preempt: Preempt) => () => void
-  /** As in ../../hold.ts. */
+  /** Runs `work` while the guest is frozen or paused for a recovery point (../../hold.ts). */
   readonly hold: (turn: Turn, work: () => Promise<void>) => Promise<Taken>
 }
 
 export type FrozenDisk = {
   readonly content: NbdExport
-  /** Blocks that have changed since an earlier image; undefined when there is none. */
+  /** The blocks that have changed since an earlier image, or undefined if QEMU tracks no such image. */
   readonly changes: { readonly since: ImageId; readonly extents: Extents } | undefined
-  /** Blocks that have changed since the previous point of a series. */
+  /** The blocks that have changed since the previous recovery point of a series. */
   readonly sincePoint?: (Pick<PointBitmap, 'pointsSinceFreeze'> & { readonly extents: Extents }) | undefined
-  /** Blocks that are in so many of the disk's topmost files. */
+  /** Returns the blocks that are allocated in the topmost `files` files of the disk's backing chain. */
   readonly written: (files: number) => Extents
 }
 
 export type FrozenDisks = {
   readonly disks: readonly FrozenDisk[]
-  /** The disks had the content of these images: the next `freeze` tells what has changed since. A disk without one stays with its earlier image. */
+  /**
+   * Records that the frozen disks were stored as `images`, so that the next `freezeDisks` reports the changes since
+   * then. A disk without a new image keeps tracking its earlier image.
+   */
   keep(images: readonly (ImageId | undefined)[]): Promise<void>
   /** Ends the access to the disks. */
   close(): Promise<void>
@@ -93,26 +103,26 @@ export type FrozenDisks = {
 const jobsSchema = z.array(z.object({ id: z.string() }))
 
 type Disk = {
-  /** From which the names of other nodes are made. */
+  /** The disk's name, such as `disk0`, from which the names of its helper nodes are derived. */
   readonly name: string
   readonly node: string
   readonly bytes: number
   readonly since: ImageId | undefined
-  /** Names of its bitmaps that begin with SENT. */
+  /** The names of the disk's bitmaps that begin with SENT. */
   readonly sent: readonly string[]
   readonly top: DiskNode
 }
 
 type Terms = {
   readonly count: number
-  /** For the temporary files; deleted by `close`. */
+  /** The folder for the temporary files. `close` deletes it. */
   readonly folder: string
-  /** `keep` also keeps the changes since the image that a move has sent. */
+  /** Whether the VM is also being moved. If so, `keep` preserves the changes since the image that the move has sent. */
   readonly isBesideMove?: boolean
   readonly series?: Series | undefined
   /** Tells for each disk whether it has a frozen overlay whose image is not made yet. */
   readonly areSealing?: readonly boolean[]
-  /** Calls `fix`, which sets the moment, once all else is prepared. */
+  /** Wraps `fix`, the step that fixes the point in time. It is called once everything else is prepared. */
   readonly around?: (fix: () => Promise<void>) => Promise<void>
 }
 
@@ -165,7 +175,7 @@ export async function freezeDisks(
   return {
     disks: disks.map(({ since }, index) => {
       const content = opened[index] as NbdExport
-      // 1 is the copy, 2 the overlay under it.
+      // Depth 1 is the temporary copy-before-write file, and depth 2 is the overlay under it.
       const written = (files: number): Extents =>
         extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= 1 + files)
       const changes = since === undefined ? undefined : changesOf(content, since)
@@ -192,23 +202,29 @@ export async function freezeDisks(
 }
 
 const copyOf = (disk: string): string => `${disk}-frozen`
-/** The node above a disk that copies its blocks. The guest writes through it. */
+/** Returns the name of the copy-before-write filter node above a disk. The guest writes through that node. */
 export const filterOf = (disk: string): string => `${disk}-filter`
 const IS_COPY = /^disk\d+-frozen$/
 
-/** The file that gets the old content of blocks that the guest overwrites. What it does not have is read from the disk. */
+/**
+ * Adds the temporary file that receives the old content of blocks that the guest overwrites. Blocks that the file lacks
+ * are read from the disk.
+ */
 async function addCopy(
   { qmp, lend }: Pick<RunningGuest, 'qmp' | 'lend'>,
   { name, node, bytes }: Disk,
   path: string,
 ): Promise<void> {
   await createScratch(path, bytes)
-  // It is useless after a crash, and a guest's write would wait for each flush.
+  // The temporary file is never flushed. It is useless after a crash, and the guest's writes would wait for each flush.
   const copy = { driver: 'qcow2', 'node-name': copyOf(name), backing: node, cache: { 'no-flush': true } }
   await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
 }
 
-/** The bitmaps first: a write between the two steps is in the image then, and counts as a change since. */
+/**
+ * Returns the actions that freeze the disks. The bitmaps are switched before the backup jobs start, so a write in
+ * between is in the image and also counts as a later change.
+ */
 const freezing = (disks: readonly Disk[]): Action[] => [
   ...disks.flatMap(({ node, since }) => [
     bitmapAction('add', node, NEXT, { persistent: true }),
@@ -237,7 +253,10 @@ const freezingPoint = (
   ...disks.flatMap(({ top }, slot) => (previous[slot] ? copyingChanges(top, previous[slot]) : [])),
 ]
 
-/** The first point after a round of a move copies `since`. The move's next round deletes the copy, and so does a point after the move. */
+/**
+ * Returns the actions that preserve a move's change tracking across a recovery point. The first point after a pre-copy
+ * round copies the SINCE bitmap to SENT. The move's next round deletes that copy, and so does a point after the move.
+ */
 function keepingSent({ node, sent, since }: Disk, isBesideMove: boolean): Action[] {
   if (!isBesideMove) return sent.map((name) => bitmapAction('remove', node, name))
   if (sent.length > 0 || since === undefined) return []
@@ -254,15 +273,15 @@ function keeping(node: string, since: ImageId | undefined, image: ImageId): Acti
   return [...start, mergeAction(node, name, [NEXT]), bitmapAction('remove', node, NEXT), ...end]
 }
 
-/** What a bitmap says, with the image that is part of its name. */
+/** Returns the extents that have changed since the image `since`, according to the bitmap named after that image. */
 const changesOf = (content: NbdExport, since: ImageId): FrozenDisk['changes'] => ({
   since,
   extents: changedIn(content, SINCE + since),
 })
 
 /**
- * Ends what `freeze` has begun, except for the bitmaps. If the peer is killed, the backup job keeps running, and copies every
- * overwritten block until the guest stops.
+ * Removes the NBD server, jobs and nodes that `freezeDisks` has added, but not the bitmaps. If the peer is killed
+ * before this, the backup job keeps copying every overwritten block until the guest stops.
  */
 export async function releaseDisks(qmp: Qmp): Promise<void> {
   await qmp.execute('nbd-server-stop').catch(() => {})
@@ -277,7 +296,10 @@ export async function releaseDisks(qmp: Qmp): Promise<void> {
     if (IS_COPY.test(name)) await qmp.execute('blockdev-del', { 'node-name': name })
 }
 
-/** Undoes a `freeze` that was not kept, and deletes bitmaps that QEMU could not store, as after a power cut. */
+/**
+ * Rolls back the bitmaps of a freeze that ended without `keep`. Also deletes bitmaps that QEMU could not store, as
+ * after a power cut.
+ */
 async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
   const nodes = await nodesOf(qmp)
   const disks: Disk[] = []
@@ -316,16 +338,19 @@ const infoSchema = z.object({
   }),
 })
 
-/** The bitmap in the qcow2 file of a guest that is off, from what `qemu-img info` prints. Read it with `storedDisk`. */
+/**
+ * Returns the name of the usable dirty bitmap in a stopped guest's qcow2 file, given the output of `qemu-img info`.
+ * `storedDisk` reads that bitmap.
+ */
 export function storedBitmap(info: string): string | undefined {
   const { bitmaps } = infoSchema.parse(JSON.parse(info))['format-specific'].data
   const [only, ...others] = bitmaps.filter(({ name }) => name === NEXT || name.startsWith(SINCE))
-  // `in-use`: QEMU was killed, and could not store it.
+  // The flag `in-use` means that QEMU was killed before it could store the bitmap.
   const isUsable = others.length === 0 && only?.name !== NEXT && only?.flags.includes('in-use') === false
   return isUsable ? only.name : undefined
 }
 
-/** The disk of a guest that is off, as a server of its qcow2 file shows it. */
+/** Presents the NBD export of a stopped guest's qcow2 file as a frozen disk. */
 export const storedDisk = (content: NbdExport, bitmap: string | undefined): FrozenDisk => ({
   content,
   written: (files) => extentsOf(content, DEPTH, (depth) => depth > 0 && depth <= files),

@@ -1,12 +1,14 @@
 /**
- * The bitmaps from which the deltas of scheduled recovery points are made. They note blocks of 4 KiB, and exist only in QEMU's memory:
+ * Manages the dirty bitmaps from which the deltas of scheduled recovery points are made. They track blocks of 4 KiB,
+ * and exist only in QEMU's memory:
  *
  *   godwit-point-<id>             what was written since the moment of that point
  *   godwit-point-<id>-merged<n>   the same, and the overlay was frozen for a merge n points ago. No chain begins at that merge yet
  *   godwit-delta                  a disabled copy of the previous point's bitmap, which each capture fills again for NBD
  *
- * Invariant: the bitmap of a point is never disabled, so it is right however a capture ends. A capture removes all but the one that it
- * continues from. Without that one, as after a restart of the guest, the capture computes the ids of the chunks.
+ * Invariant: the bitmap of a point is never disabled, so it is right however a capture ends. A capture removes all
+ * point bitmaps except the previous point's. Without that bitmap, as after a restart of the guest, the capture computes
+ * the ids of the chunks.
  */
 import { BLOCK_BYTES } from '../../../../../storage/images/fingerprint.ts'
 import type { Series } from '../../../moment.ts'
@@ -20,7 +22,10 @@ export const FINE = { granularity: BLOCK_BYTES }
 /** The bitmap with the changes of a disk since the previous point. */
 export type PointBitmap = {
   readonly name: string
-  /** The number of points that were made since the overlay was frozen. It is undefined once a chain begins at that merge. */
+  /**
+   * The number of recovery points made since the overlay was frozen for a merge. It is undefined once a chain of deltas
+   * begins at that merge.
+   */
   readonly pointsSinceFreeze: number | undefined
 }
 
@@ -33,9 +38,11 @@ export function previousBitmap(top: DiskNode, slot: number, { after }: Series): 
 }
 
 /**
- * These actions go before the moment of the point is fixed, so that a write in between counts as a change since.
+ * Returns the actions that create a new point's bitmap and remove unused bitmaps. They run before the point in time is
+ * fixed, so that a write in between counts as a later change.
  *
- * @param isSealing The image of the frozen overlay is not made yet, so only a later point can begin a chain there.
+ * @param isSealing Whether the frozen overlay's image is still being made. If so, only a later point can begin a chain
+ * at that image.
  */
 export function beginningPoint(
   top: DiskNode,
@@ -52,7 +59,10 @@ export function beginningPoint(
   ]
 }
 
-/** These actions go after the moment, so that the copy has every write before it. */
+/**
+ * Returns the actions that copy the previous point's bitmap to DELTA. They run after the point in time is fixed, so
+ * that the copy has every earlier write.
+ */
 export function copyingChanges(top: DiskNode, { name }: PointBitmap): Action[] {
   const node = top['node-name']
   const emptying = top['dirty-bitmaps'].some((each) => each.name === DELTA)
@@ -61,7 +71,7 @@ export function copyingChanges(top: DiskNode, { name }: PointBitmap): Action[] {
   return [emptying, mergeAction(node, DELTA, [name])]
 }
 
-/** The name that a bitmap gets on the new top overlay of a merge, or undefined if it is not that of a point. */
+/** Returns the name that a point's bitmap gets on the new top overlay of a merge, or undefined for any other bitmap. */
 export function nameAfterFreeze(name: string): string | undefined {
   if (!name.startsWith(POINT)) return undefined
   return `${name.split(MERGED)[0]}${MERGED}0`

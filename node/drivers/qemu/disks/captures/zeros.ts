@@ -4,10 +4,10 @@ import type { NbdExport } from '../../../../../storage/nbd/client.ts'
 import { STATE_ZERO } from '../../../../../storage/nbd/wire.ts'
 
 export const ALLOCATION = 'base:allocation'
-/** A shorter extent is read sooner than asked about. */
+/** The shortest extent whose allocation status is queried. Reading a shorter extent is faster than the query. */
 const ASKED_BYTES_MIN = 1024 ** 2
 
-/** The same parts of the disk, with the long runs of zeros among them marked. */
+/** Returns the given extents with their long runs of zeros marked. */
 export const markZeros =
   (content: Pick<NbdExport, 'has' | 'runs'>, extents: Extents): ChangedExtents =>
   async (each) => {
@@ -15,7 +15,8 @@ export const markZeros =
     await extents(
       (extent) => void (isLong(extent) && content.has(ALLOCATION) ? long.push(extent) : each(extent)),
     )
-    // Twice: a frozen disk consists of two files, and a guest may discard a block between QEMU's looks at them. It can do so only once.
+    // Zeros are queried twice. A frozen disk consists of two files, and the guest may discard a block between QEMU's
+    // lookups in them. That can happen only once to a block.
     for (let round = 0; round < 2; round++) {
       const zeros: Extent[] = []
       for (const within of long)

@@ -1,25 +1,27 @@
 /**
- * The raw files under VMs' disks: `<image>.raw`, one for each image in use. A small one is written at once. A large one is
- * written by a process of its own (storage/files/bases/base-process.ts), which serves it meanwhile, so a guest starts within a
- * second whatever the size of its image, and goes on without this peer:
+ * Manages the raw base files under VMs' disks: `<image>.raw`, one for each image in use. A small base is written at
+ * once. A large base is written by a process of its own (storage/files/bases/base-process.ts), which serves it
+ * meanwhile, so a guest starts within a second whatever the size of its image, and goes on without this peer:
  *
  *   missing ──open──▶ written and served ──complete──▶ `<image>.raw` ──no disk uses it──▶ missing
  *                        │          ▲
  *         the process ends ─CHECK_MS─▶ started again
  *
- * For an image that is still being fetched, `writeAhead` starts the process early, with the chunks that are here. No disk uses that file
- * before `open`. Without this peer the process ends, and the next start of the peer deletes its file.
+ * For an image that is still being fetched, `writeAhead` starts the process early, with the chunks that are here. No
+ * disk uses that file before `open`. Without this peer the process ends, and the next start of the peer deletes its
+ * file.
  *
- * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them, their
- * reads wait. If the process ends after the file is complete, this peer serves those that have not switched (base-server.ts).
+ * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them,
+ * their reads wait. If the process ends after the file is complete, this peer serves the guests that have not switched
+ * (base-server.ts).
  *
- * Where there is no room for the file beside the image's chunks, this peer writes it out of their room, and the guest waits for that
- * (../merging/held-bases.ts).
+ * Where there is no room for the file beside the image's chunks, this peer frees the chunks' space as it writes the
+ * file, and the guest waits for that (../merging/held-bases.ts).
  *
  * Invariants:
  * - Every disk has its base, or a process that writes it, soon after this peer has started.
- * - Each process writes a file of its own, so that none ever reads what another one has not written yet. A process whose file
- *   was deleted ends, and its guests connect to the next one.
+ * - Each process writes a file of its own, so that no process reads blocks that another process has not written yet. A
+ *   process whose file was deleted ends, and its guests connect to the next process.
  */
 import { randomUUID } from 'node:crypto'
 import { link, readdir, rm } from 'node:fs/promises'
@@ -39,14 +41,20 @@ import type { OnProgress } from '../../../common/work.ts'
 import type { HeldBases } from '../merging/held-bases.ts'
 import { type BaseProcess, launchBase } from './base-launch.ts'
 
-/** How often it is checked whether a process still serves its image. */
+/** The interval between checks that a writer process still serves its image. */
 const CHECK_MS = 1_000
 const RETRY_MS_MAX = 60_000
 const COMPLETE_CHECK_MS = 100
-/** The last step is the fsync of all that the host has cached. */
+/**
+ * The time for which a base file may stop growing. It is long because the last step is an fsync of all the data that
+ * the host has cached.
+ */
 const STALL_MS = 600_000
 
-/** Of an image's data: so much must be spare besides, for what guests write until its frames are deleted. */
+/**
+ * The space that must be spare in addition to a new base file, as a share of the image's data. Guests write into it
+ * until the image's frames are deleted from the chunk store.
+ */
 const BESIDE_SHARE = 0.25
 
 const PARTIAL = '.writing'
@@ -57,9 +65,12 @@ export class BaseFiles {
   readonly #held: HeldBases
   readonly #isUsed: (image: ImageId) => boolean
   readonly #opening = new Map<ImageId, Promise<string | undefined>>()
-  /** Images that are written by processes. */
+  /** The images whose base files a separate process is writing. */
   readonly #watched = new Set<ImageId>()
-  /** Processes that write ahead, and wait for the rest of their image. Undefined where none was started after all. */
+  /**
+   * The writer processes that were started early and wait for the rest of their image. A promise yields undefined if no
+   * process was started after all.
+   */
   readonly #ahead = new Map<ImageId, Promise<BaseProcess | undefined>>()
 
   constructor(folder: string, held: HeldBases, isUsed: (image: ImageId) => boolean) {
@@ -69,14 +80,17 @@ export class BaseFiles {
     this.#isUsed = isUsed
   }
 
-  /** Continues what an earlier peer has begun. @param used Images whose files the disks of this host need. */
+  /**
+   * Resumes unfinished base files and deletes unused files when the peer starts.
+   * @param used The images whose files the disks of this host need.
+   */
   async load(used: ReadonlySet<ImageId>): Promise<void> {
     const missing = new Set<ImageId>()
     for (const image of used) if (!(await exists(this.path(image)))) missing.add(image)
     for (const name of await readdir(this.#folder)) {
       const image = name.slice(0, name.indexOf('.'))
       if (name.endsWith(PARTIAL) && !missing.has(image)) await rm(join(this.#folder, name), { force: true })
-      // A crash came before the first disk on it, or after the last.
+      // An unused base remains if the peer crashed before creating the first disk on it, or after deleting the last.
       if (name === `${image}.raw` && !this.#isUsed(image)) await this.delete(image)
     }
     for (const image of missing) this.#watch(image)
@@ -127,11 +141,11 @@ export class BaseFiles {
 
   async #open(image: ImageId, needsRoom: boolean, onProgress: OnProgress): Promise<string | undefined> {
     const ahead = await this.#takeAhead(image)
-    // A process that fails is ended. The one that is started in its place below finds out whether the image is to blame.
+    // An early process that fails is ended. Its replacement, started below, finds out whether the image is at fault.
     await ahead?.serve().catch(() => this.#deletePartials(image))
     if (await exists(this.path(image))) return undefined
     if (!(await this.#isServed(image))) {
-      // Its process may just have finished it.
+      // The file is checked again, because its writer process may just have finished it.
       if (await exists(this.path(image))) return undefined
       const manifest = await manifestOf(image, this.#stores)
       if (dataBytesOf(manifest) <= this.#held.sizes.smallBaseBytes) {
@@ -169,7 +183,10 @@ export class BaseFiles {
     }
   }
 
-  /** Whether a process writes one, from chunks whose places it was told at its start. */
+  /**
+   * Whether any process is writing a base file. Such a process reads chunks at the locations that it received at its
+   * start.
+   */
   get isWriting(): boolean {
     return this.#watched.size > 0
   }
@@ -181,27 +198,31 @@ export class BaseFiles {
     await syncFolder(this.#folder)
   }
 
-  /** Synced, so that no crash brings the name back for a file that has changed since. */
+  /**
+   * Deletes an image's base file name and syncs the folder, so that no crash restores the name for a file that has
+   * changed since.
+   */
   async withdraw(image: ImageId): Promise<void> {
     await this.delete(image)
     await syncFolder(this.#folder)
   }
 
-  /** Whether disks on this image get that file. */
+  /** Returns whether `path` is the base file that disks on this image get. */
   async isFile(image: ImageId, path: string): Promise<boolean> {
-    // The file may still be being written, and so not exist yet.
+    // The paths are compared first, because a file that is still being written does not exist under its final name yet.
     return resolve(path) === resolve(this.path(image)) || isSameFile(path, this.path(image))
   }
 
   async delete(image: ImageId): Promise<void> {
     const ahead = await this.#takeAhead(image)
     ahead?.kill()
-    // A process that writes the file ends when the file is gone. It may have renamed it meanwhile.
+    // A writer process ends when its partial file is gone. The final name is deleted afterwards, because the process
+    // may have renamed the file meanwhile.
     for (const path of [...(await this.#partials(image)), this.path(image), this.#socket(image)])
       await rm(path, { force: true })
   }
 
-  /** What the file takes on the disk. */
+  /** Returns the disk space that an image's base file takes, including partial files. */
   async bytes(image: ImageId): Promise<number> {
     let bytes = 0
     for (const path of [this.path(image), ...(await this.#partials(image))])
@@ -228,7 +249,7 @@ export class BaseFiles {
     return baseSocket(this.#folder, image)
   }
 
-  /** Starts a process again when it has ended too early. */
+  /** Watches an image's writer process, and restarts it if it ends before the file is complete. */
   #watch(image: ImageId): void {
     if (this.#watched.has(image)) return
     this.#watched.add(image)
@@ -236,14 +257,14 @@ export class BaseFiles {
       let waitMs = 0
       while (!(await exists(this.path(image)))) {
         await idle(waitMs)
-        // A folder that cannot be read now is looked at again.
+        // An unreadable folder does not end the watch. The check is retried.
         if (await this.#isServed(image).catch(() => false)) {
           waitMs = CHECK_MS
           continue
         }
         if (!this.#isUsed(image)) return
         waitMs = Math.min(Math.max(CHECK_MS, 2 * waitMs), RETRY_MS_MAX)
-        // Guests that run already need no room.
+        // The check for free space is skipped, because guests already run on this base.
         await this.open(image, false).catch(() => {})
       }
     }
@@ -251,7 +272,7 @@ export class BaseFiles {
   }
 
   async #isServed(image: ImageId): Promise<boolean> {
-    // Without its file the process is about to end.
+    // A writer process whose partial file is gone is about to end, so it does not count.
     if ((await this.#partials(image)).length === 0) return false
     return isListening(this.#socket(image))
   }

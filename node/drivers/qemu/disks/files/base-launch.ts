@@ -14,9 +14,12 @@ import { compiledCode } from '../../../../../storage/files/workers/compiled-code
 import type { Manifest } from '../../../../../storage/images/manifest.ts'
 import { idle, poll } from '../../../common/waits.ts'
 
-/** A busy small host may take seconds to start a process. */
+/** The timeout for the writer process to start, which may take seconds on a small, busy host. */
 const START_MS = 15_000
-/** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
+/**
+ * The time that a guest's start waits for the lookup of the chunks' locations. Except in very large images, a missing
+ * chunk is found within this time and fails the start.
+ */
 const PLACES_MS = 500
 
 const PROGRAM = join(
@@ -30,9 +33,15 @@ type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
 }
 
 export type BaseProcess = {
-  /** Resolves when the process answers at its socket. It is ended after a failure. @throws GodwitError */
+  /**
+   * Resolves when the process answers at its socket. A failure kills the process.
+   * @throws GodwitError
+   */
   started(): Promise<void>
-  /** Sends the process the places of all chunks, and resolves when a guest can read. A failure kills the process. @throws GodwitError */
+  /**
+   * Sends the process the locations of all chunks, and resolves when a guest can read. A failure kills the process.
+   * @throws GodwitError
+   */
   serve(): Promise<void>
   kill(): void
 }
@@ -69,12 +78,13 @@ export async function launchBase(
   child.on('close', (code) => {
     if (code === 0) return
     failure ??= failureIn(message)
-    // The store finds the damage too, and fetches the chunk again when it is needed.
+    // Reading the corrupt chunk makes the store notice the damage too, so that the chunk is fetched again when it is
+    // needed.
     if (failure.code === 'CHUNK_CORRUPT') chunks.read(failure.chunk, () => {})
   })
   const tell = (records: AsyncIterable<Buffer>, pipe: Socket): Promise<void> =>
     pipeline(Readable.from(records), pipe).catch((error: unknown) => {
-      // If the process has ended, it says why.
+      // Pipe errors are ignored, because a process that has ended reports its own failure.
       if (error instanceof GodwitError) failure ??= error.failure
     })
   input.on('error', () => {}).write(`${JSON.stringify(order)}\n`)
@@ -104,7 +114,7 @@ export async function launchBase(
   }
 }
 
-/** The last line of a process that has failed. */
+/** Parses the failure that a writer process prints as the last line of its stderr. */
 function failureIn(message: string): Failure {
   try {
     return JSON.parse(message.trim().split('\n').at(-1) ?? '') as Failure

@@ -1,6 +1,7 @@
 /**
- * Serves a complete base file from this process, in place of the one that wrote it (base-files.ts) and has died. A guest whose read waits
- * for the socket cannot switch to the file: QEMU first waits for that read, and meanwhile answers nothing.
+ * Serves a complete base file from the peer's process, after the process that wrote it (base-files.ts) has died. A
+ * guest whose read waits for the socket cannot switch to the file: QEMU first waits for that read, and answers nothing
+ * meanwhile.
  */
 import { randomBytes } from 'node:crypto'
 import { mkdir, open, rename } from 'node:fs/promises'
@@ -9,7 +10,11 @@ import { dirname } from 'node:path'
 import { answerReads } from '../../../../../storage/files/bases/base-connection.ts'
 import { readFully } from '../../../../../storage/files/system/bad-sectors.ts'
 
-/** @returns Ends the server. Its socket stays, because another server may have replaced it. */
+/**
+ * Serves the file `base` over NBD at the socket `path`.
+ * @returns The function that ends the server. It leaves the socket in place, because another server may have replaced
+ * it.
+ */
 export async function serveBase(base: string, path: string): Promise<() => void> {
   const file = await open(base, 'r')
   const sockets = new Set<Socket>()
@@ -31,7 +36,7 @@ export async function serveBase(base: string, path: string): Promise<() => void>
       sockets.add(socket.unref())
       socket.on('close', () => sockets.delete(socket))
     })
-    // No longer than the socket's own name, which may be at the limit.
+    // The temporary path is no longer than the final path, which may be at the length limit for Unix sockets.
     const own = path.slice(0, -8) + randomBytes(4).toString('hex')
     await mkdir(dirname(path), { recursive: true, mode: 0o700 })
     await new Promise<void>((resolve, reject) => void server.on('error', reject).listen(own, resolve).unref())

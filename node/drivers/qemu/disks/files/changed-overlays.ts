@@ -1,6 +1,7 @@
 /**
- * Grows and replaces the overlays of a guest that is off. New ones are written beside the old, under a token. The record that names the
- * token is the commit: after a crash `finishSwap` renames those files and deletes all others.
+ * Grows and replaces the overlays of a stopped guest. New overlays are written beside the old overlays, with a token in
+ * their names. Writing the token into the disk record commits the change: after a crash `finishSwap` renames the files
+ * with that token, and deletes the files with other tokens.
  */
 import { readdir, rename, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -21,7 +22,10 @@ export async function finishSwap(folder: string, token: string | undefined): Pro
   if (found.length > 0) await syncFolder(folder)
 }
 
-/** Returns its size, which a crash may have left larger. The base is not opened: its file may not be complete yet, and it is never larger than the disk. */
+/**
+ * Grows an overlay to `bytes` and returns its size, which may already be larger after a crash. The base is not opened,
+ * because its file may be incomplete and is never larger than the disk.
+ */
 export async function growOverlay(path: string, bytes: number): Promise<number> {
   const file = { driver: 'file', filename: resolve(path) }
   const disk = `json:${JSON.stringify({ driver: 'qcow2', file, backing: null })}`

@@ -10,12 +10,18 @@ import type { OnProgress } from '../../../common/work.ts'
 import { isZeros } from '../../../../../storage/zeros.ts'
 import { openOverlay, type Overlay } from './overlays.ts'
 
-/** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
+/**
+ * The number of chunks that are read, decompressed and written in parallel. It keeps two cores and a disk busy, with 8
+ * MiB of memory.
+ */
 const PARALLEL_CHUNKS = 8
-/** QEMU's default. What is equal to the base in a whole cluster takes no room in the overlay. */
+/** QEMU's default cluster size. A cluster that equals the base is not written, and so takes no space in the overlay. */
 const CLUSTER_BYTES = 64 * 1024
 
-/** Returns when they are on disk. `chunks` has what is not zeros. `place` is for temporary files. */
+/**
+ * Writes the image's chunks at `indexes` into an overlay, and resolves when they are on disk. The store `chunks` must
+ * have every chunk that is not all zeros. `place` is the folder for temporary files.
+ */
 export async function writeChunks(
   { place, ...overlay }: Overlay & { readonly place: string },
   manifest: Manifest,
@@ -34,7 +40,7 @@ export async function writeChunks(
     inUse: () => new GodwitError({ code: 'IO', path: overlay.path, why: 'another process uses it' }),
   })
   stack.defer(() => disk.close())
-  // The workers share it. A worker that fails closes it, which ends the others.
+  // The workers share this iterator. A worker that fails closes the iterator, which ends the other workers.
   const left = indexes.values().map((index) => () => writeChunk(disk, manifest, index, chunks))
   const workers = Array.from({ length: PARALLEL_CHUNKS }, async () => {
     for (const write of left) {
@@ -43,7 +49,7 @@ export async function writeChunks(
       onProgress(++written * manifest.chunkBytes, indexes.length * manifest.chunkBytes)
     }
   })
-  // All of them end before the disk is closed.
+  // All workers must end before the disk is closed, even if one has failed.
   await Promise.allSettled(workers)
   await Promise.all(workers)
   await disk.flush()
@@ -56,7 +62,7 @@ async function writeChunk(
   chunks: ChunkStore,
 ): Promise<void> {
   const position = index * manifest.chunkBytes
-  // The disk may be longer than the image; there it has zeros.
+  // The disk may be longer than the image. The part beyond the image is filled with zeros.
   const length = Math.min(manifest.chunkBytes, disk.bytes - position)
   const [before, after] = [Buffer.alloc(length), Buffer.alloc(length)]
   noteBulk(length)
@@ -74,7 +80,10 @@ async function writeChunk(
   )
 }
 
-/** Where clusters differ. Those of zeros are apart, because QEMU stores a write of zeros alone without content. */
+/**
+ * Returns the runs of clusters that differ. Each cluster of zeros is a separate run, because QEMU allocates no space
+ * for a write that contains only zeros.
+ */
 function changedRuns(before: Buffer, after: Buffer): [from: number, to: number][] {
   const runs: [number, number][] = []
   let isOpen = false

@@ -1,5 +1,6 @@
 /**
- * How QEMU opens each file of a disk on this host. The guest sees none of it, so each host takes what it can:
+ * Chooses how QEMU opens each file of a disk on this host. The choice is invisible to the guest, so each host uses the
+ * best access that it supports:
  *
  *   past the host's cache   the top overlay and a base that is the disk's own, where the file system has direct I/O. Other bases stay in the
  *                           cache, because guests share them
@@ -23,24 +24,36 @@ const FILE_SYSTEMS = {
   zfs: 0x2fc1_2fc1,
 }
 /**
- * File systems that take direct I/O, and are worse with it. Btrfs and ZFS keep checksums, which go wrong when a guest changes a page while
- * it is written; tmpfs is memory.
+ * The file systems that accept direct I/O but work worse with it. The checksums of Btrfs and ZFS go wrong when a guest
+ * changes a page during its write, and tmpfs is in memory anyway.
  */
 const CACHED = new Set([FILE_SYSTEMS.btrfs, FILE_SYSTEMS.zfs, FILE_SYSTEMS.tmpfs])
-/** A file system that hangs with io_uring does so under load, which no probe shows. So only those that are tested get it. */
+/**
+ * The file systems that are tested with io_uring. No other file system gets io_uring, because a hang would show only
+ * under load, and no probe detects that.
+ */
 const WITH_RING = new Set([FILE_SYSTEMS.ext4, FILE_SYSTEMS.xfs, FILE_SYSTEMS.btrfs])
-/** io_uring needs this kernel. In earlier ones the workers of a ring are not in the guest's control group. */
+/**
+ * The oldest kernel on which io_uring is used. In earlier kernels a ring's workers are not in the guest's control
+ * group.
+ */
 const RING_KERNEL_MIN = '5.12'
-/** QEMU opens a file and ends within milliseconds. A host that boots may need seconds. */
+/**
+ * The timeout of the io_uring probe. QEMU normally opens a file and exits within milliseconds, but may need seconds
+ * while the host boots.
+ */
 const PROBE_MS = 10_000
 const BLOCK_BYTES = 4_096
 const OWN_BASE = /^disk\d+\.\d+\.raw$/
 
-/** Adds how `program` is to open the disk's file and those under it. The caller has checked their headers (overlay-header.ts). */
+/**
+ * Returns the disk with the access modes in which `program` should open its file and its backing files. The caller must
+ * have checked their headers (overlay-header.ts).
+ */
 export async function withAccess(disk: DiskFile, program: Tool): Promise<DiskFile> {
   const hasRing = await hasIoUring(program)
   const hasChain = disk.format === 'qcow2' && disk.served === undefined
-  // QEMU names a missing file itself.
+  // A missing folder is no error here, because QEMU reports the missing file by name.
   const folder = await realpath(dirname(disk.path)).catch(() => dirname(disk.path))
   const chain = hasChain ? await chainUnder(join(folder, basename(disk.path))) : []
   const under = chain.map(async (path) => ({ path, ...(await accessToRead(path, hasRing)) }))
@@ -48,8 +61,9 @@ export async function withAccess(disk: DiskFile, program: Tool): Promise<DiskFil
 }
 
 /**
- * A file in the host's cache is written by threads. When a sync of it has failed, the kernel has dropped the pages and lets the next sync
- * succeed. QEMU remembers that failure only for its threads.
+ * Returns the access mode for a file that QEMU writes. A file in the host's page cache is written by threads, never
+ * through io_uring. After a failed sync the kernel drops the pages and lets the next sync succeed, and only QEMU's
+ * thread backend remembers that failure.
  *
  * @param hasRing Whether the program has io_uring.
  */
@@ -63,13 +77,19 @@ export async function accessToRead(path: string, hasRing: boolean): Promise<File
   return { isDirect, hasRing: hasRing && (await suitsRing(path)) }
 }
 
-/** Gives a running QEMU files, with io_uring if it takes that. It may be another version than the installed one, so only it can tell. */
+/**
+ * Adds files to a running QEMU with io_uring, and retries without io_uring on failure. The probe does not apply,
+ * because the running QEMU may differ from the installed version.
+ */
 export async function tryingRing(add: (hasRing: boolean) => Promise<unknown>): Promise<void> {
   if (!isRingAllowed()) return void (await add(false))
   await add(true).catch(() => add(false))
 }
 
-/** The setting is 1 if only privileged processes may use io_uring. A guest's QEMU is none. */
+/**
+ * Returns whether the kernel lets a guest's QEMU use io_uring. `io_uring_disabled` must be 0, because 1 allows only
+ * privileged processes, and QEMU is unprivileged.
+ */
 const isRingAllowed = (): boolean =>
   release().localeCompare(RING_KERNEL_MIN, 'en', { numeric: true }) >= 0 &&
   Number(textOf('/proc/sys/kernel/io_uring_disabled')) === 0
@@ -86,11 +106,14 @@ export async function hasIoUring(program: Tool): Promise<boolean> {
   return hasRing
 }
 
-/** The probe fails where QEMU was built without io_uring, or where a filter of system calls or a limit of locked memory refuses a ring. */
+/**
+ * Probes whether `program` can open a file with io_uring. It cannot if it was built without io_uring, or if a system
+ * call filter or the locked memory limit refuses a ring.
+ */
 async function opensWithRing(program: Tool): Promise<boolean> {
   const file = { driver: 'file', 'node-name': 'probe', filename: process.execPath, 'read-only': true }
   const argv = [
-    // A guest's QEMU has no capability that lifts such a limit.
+    // The probe drops root's capabilities, because a guest's QEMU has no capability that lifts the locked memory limit.
     process.getuid?.() === 0 ? ['setpriv', '--bounding-set', '-all', '--inh-caps', '-all'] : [],
     program,
     program === 'qemu-storage-daemon'
@@ -100,7 +123,7 @@ async function opensWithRing(program: Tool): Promise<boolean> {
   ].flat()
   const input = '{"execute":"qmp_capabilities"}{"execute":"quit"}'
   const { status, stderr } = await runToEnd(argv, { input, timeoutMs: PROBE_MS })
-  // QEMU 10 goes on with threads, and warns.
+  // QEMU 10 does not fail without io_uring. It prints a warning and falls back to threads.
   return status === 0 && !stderr.includes('io_uring')
 }
 
@@ -110,7 +133,10 @@ const fileSystemOf = (path: string): Promise<number> =>
     () => 0,
   )
 
-/** With io_uring QEMU repeats the rest of a short read, which XFS refuses with direct I/O at a file's end that is not aligned. */
+/**
+ * Returns whether a file's size is block-aligned. With io_uring QEMU retries the rest of a short read, which XFS
+ * refuses with direct I/O at an unaligned end of file.
+ */
 const endsAtBlock = async (path: string): Promise<boolean> => (await stat(path)).size % BLOCK_BYTES === 0
 
 const suitsRing = async (path: string): Promise<boolean> => WITH_RING.has(await fileSystemOf(path))

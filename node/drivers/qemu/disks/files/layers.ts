@@ -1,16 +1,19 @@
 /**
- * The files of one disk while and after its overlay is merged. The guest always writes to `disk0.qcow2`:
+ * Manages the backing chain of one disk while and after its overlay is merged. The guest always writes to
+ * `disk0.qcow2`:
  *
  *   disk0.qcow2 ─▶ ../../bases/<image>.raw                          before the first merge
  *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ ../../bases/<image>.raw       frozen, hashed: the earlier overlay, which no longer changes
  *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ disk0.<n>.raw                 taken: the base is the disk's own, and is being written
  *   disk0.qcow2 ─▶ disk0.<n>.qcow2 ─▶ disk0.<n>.raw                 merged: the frozen overlay is empty
  *
- * The empty one stays because a running QEMU rewrites the header of the top file from its memory. The top one is also named
- * `disk0.<n + 1>.qcow2`: QEMU opens a file again by its name when it stops writing it, so that name must not pass to another file before.
+ * The empty overlay stays because a running QEMU rewrites the header of the top file from its memory. The top overlay
+ * is also named `disk0.<n + 1>.qcow2`: QEMU opens a file again by its name when it stops writing it, so that name must
+ * not pass to another file until then.
  *
- * Invariant: the headers lead from `disk0.qcow2` through the disk's whole content, so QEMU's tools can read it. The one exception is a
- * crash between the record of a freeze and `raiseTop`, which is then called before anything opens the disk.
+ * Invariant: the headers lead from `disk0.qcow2` through the disk's whole content, so QEMU's tools can read it. The one
+ * exception is a crash between the record of a freeze and `raiseTop`, which is then called before anything opens the
+ * disk.
  */
 import { glob, link, readdir, rename, rm, stat, utimes } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
@@ -25,14 +28,14 @@ import { backingName, createLayer, diskPath } from './overlays.ts'
 const STATES = ['frozen', 'hashed', 'taken', 'merged'] as const
 
 export const layersSchema = z.object({
-  /** Of the newest frozen overlay. */
+  /** The number in the file name of the newest frozen overlay. */
   number: z.int().min(1),
   state: z.enum(STATES),
-  /** What lies under the top overlay; while `frozen`, under the frozen one. */
+  /** The image of the data under the top overlay. In the state `frozen`, it is the image under the frozen overlay. */
   content: z.string(),
-  /** The image in the base file. Absent while that is being written. */
+  /** The image in the base file. It is absent while a merge writes that file. */
   base: z.string().optional(),
-  /** The image that it had before, while it is being written. */
+  /** The image that the base file held before the merge. It is present while the merge writes that file. */
   before: z.string().optional(),
   /** The number in the name of the disk's own base file, once it has one. */
   own: z.int().min(1).optional(),
@@ -45,14 +48,17 @@ type Layered = { readonly image: ImageId; readonly layers?: Layers | undefined }
 export const progressOf = (layers: Layers | undefined): number =>
   layers === undefined ? 0 : layers.number * STATES.length + STATES.indexOf(layers.state)
 
-/** The image from which a capture of the disk is derived. */
+/** Returns the image from which a capture of the disk is derived. */
 export const contentOf = ({ image, layers }: Layered): ImageId => layers?.content ?? image
 
-/** The image that the base file has, unless a merge is writing it. Other disks may be based on it meanwhile. */
+/**
+ * Returns the image in the disk's base file, or undefined while a merge writes that file. As long as the file holds an
+ * image, other disks may be based on it.
+ */
 export const baseOf = ({ image, layers }: Layered): ImageId | undefined =>
   layers === undefined ? image : layers.base
 
-/** The images that the disk was made from, once it has a base of its own. */
+/** Returns the images that a disk was made from, if the disk has outgrown them by getting a base of its own. */
 export const outgrownBy = ({
   image,
   layers,
@@ -63,11 +69,14 @@ export const outgrownBy = ({
 export const layerName = (slot: number, number: number): string => `disk${slot}.${number}.qcow2`
 export const ownName = (slot: number, number: number): string => `disk${slot}.${number}.raw`
 
-/** As a header in the disk's folder names it. */
+/** Returns the path of a disk's base file as a qcow2 header in the disk's folder names it. */
 export const baseName = (slot: number, disk: Layered): string =>
   disk.layers?.own === undefined ? backingName(baseOf(disk) ?? disk.image) : ownName(slot, disk.layers.own)
 
-/** Makes the files of a freeze, before it is recorded. This fails on a file system without hard links. */
+/**
+ * Prepares a freeze before it is recorded: links the top overlay under its frozen name, and creates the next top
+ * overlay. Fails on a file system without hard links.
+ */
 export async function addTop(folder: string, slot: number, number: number, base: Manifest): Promise<void> {
   const [top, frozen] = [diskPath(folder, slot), layerName(slot, number)]
   await using overlay = await OverlayFile.open(top)
@@ -77,7 +86,7 @@ export async function addTop(folder: string, slot: number, number: number, base:
   await syncFolder(folder)
 }
 
-/** Whether `disk0.qcow2` is still the frozen overlay. */
+/** Returns whether a freeze is recorded but unfinished, so that `disk0.qcow2` is still the frozen overlay. */
 export const isHalfFrozen = async (
   folder: string,
   slot: number,
@@ -85,27 +94,30 @@ export const isHalfFrozen = async (
 ): Promise<boolean> =>
   layers?.state === 'frozen' && (await backingOf(diskPath(folder, slot))) !== layerName(slot, layers.number)
 
-/** Gives the new top overlay its usual name. No QEMU may have the frozen one open under that name. */
+/** Gives the new top overlay its usual name. No QEMU may have the frozen overlay open under that name. */
 export async function raiseTop(folder: string, slot: number, layers: Layers): Promise<void> {
   if (await isHalfFrozen(folder, slot, layers))
     await linkAs(join(folder, layerName(slot, layers.number + 1)), diskPath(folder, slot))
 }
 
-/** Atomic and synced. */
+/** Makes `name` a hard link to `path` atomically, and syncs the folder. */
 export async function linkAs(path: string, name: string): Promise<void> {
   await rm(`${name}.new`, { force: true })
   await link(path, `${name}.new`)
   await rename(`${name}.new`, name)
-  // A rename between two names of one file does nothing.
+  // The temporary link remains if `name` was already the same file, because such a rename does nothing.
   await rm(`${name}.new`, { force: true })
   await syncFolder(dirname(name))
 }
 
-/** The time of a copy's last write is that of its top file. */
+/**
+ * Copies a file's modification time. The time of the top overlay serves as the time at which a copy of the disks was
+ * last written.
+ */
 const keepTime = async (from: string, to: string): Promise<void> =>
   utimes(to, new Date(), (await stat(from)).mtime)
 
-/** Has the frozen overlay name the base. No program may write it any more. */
+/** Makes the frozen overlay's header name the base as its backing file. No program may still be writing that overlay. */
 export async function pointAtBase(
   folder: string,
   slot: number,
@@ -115,7 +127,10 @@ export async function pointAtBase(
   if ((await backingOf(path)) !== base) await setRawBacking(path, base)
 }
 
-/** Atomic and synced. @param backing In the same folder, or a base. */
+/**
+ * Replaces an overlay with an empty overlay atomically, and syncs the folder.
+ * @param backing The backing file, which is a base or a file in the same folder.
+ */
 export async function replaceByEmpty(path: string, backing: string): Promise<void> {
   await using overlay = await OverlayFile.open(path)
   const next = `${path}.new`
@@ -124,7 +139,7 @@ export async function replaceByEmpty(path: string, backing: string): Promise<voi
   await syncFolder(dirname(path))
 }
 
-/** Deletes what earlier merges have left. No header and no QEMU may name it any more. */
+/** Deletes the files that earlier merges of a disk have left. No qcow2 header and no QEMU may still refer to them. */
 export async function deleteOthers(folder: string, slot: number, layers: Layers | undefined): Promise<void> {
   const kept = layers && [
     layerName(slot, layers.number),
@@ -146,7 +161,10 @@ export async function deleteLentOverlays(folder: string, slot: number, { number 
     if (!current.includes(basename(path))) await rm(join(folder, path), { force: true })
 }
 
-/** Call it only while no QEMU has the disks open. The links that a QEMU was given would keep the room of a merged overlay. */
+/**
+ * Deletes the folders of hard links that were lent to QEMU, which would keep a merged overlay's space allocated. Call
+ * it only while no QEMU has the disks open.
+ */
 export async function deleteLent(folder: string): Promise<void> {
   for (const name of await readdir(folder))
     if (name.endsWith('.lent')) await rm(join(folder, name), { recursive: true, force: true })

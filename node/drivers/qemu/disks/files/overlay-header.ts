@@ -1,6 +1,7 @@
 /**
- * The header of a qcow2 file names other files, and a program that opens the disk opens them too. A QEMU that its guest has taken over can write
- * that header, so it is checked before a program of root reads the disk, and before a QEMU is given the base that it names.
+ * Reads, checks and changes the headers of qcow2 files. A header names other files, and a program that opens the disk
+ * opens them too. A QEMU that its guest has compromised can rewrite the header. So the header is checked before a
+ * program reads the disk as root, and before a QEMU is given the base that the header names.
  */
 import { open } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
@@ -13,32 +14,38 @@ const AT = { version: 4, baseOffset: 8, baseLength: 16, snapshots: 60, features:
 const VERSION_2_BYTES = 72
 const FEATURE_DATA_FILE = 4n
 const EXTENSION_BASE_FORMAT = 0xe279_2aca
-/** A disk writes this much whole, or not at all. */
+/** The largest write that a disk performs atomically. */
 const SECTOR_BYTES = 512
-/** Places for the name of a base, behind all that QEMU writes. */
+/**
+ * The two file offsets at which the name of a base may be written. Both lie after everything that QEMU writes in the
+ * header.
+ */
 const NAME_PLACES = [2_048, 3_072]
-/** A top overlay, the frozen one, the empty one of the merge before, and the base. */
+/**
+ * The longest backing chain: the top overlay, the frozen overlay, the empty overlay of the previous merge, and the
+ * base.
+ */
 const CHAIN_MAX = 4
 
 type Header = {
   readonly base: string | undefined
   readonly formats: string[]
-  /** Where the extension with the last of them is. */
+  /** The file offset of the last header extension that names a backing format. */
   readonly formatAt: number
   readonly hasDataFile: boolean
-  /** The name of the base lies past what was read. */
+  /** Whether the name of the base lies beyond the part of the file that was read. */
   readonly isBeyond: boolean
   readonly snapshots: number
 }
 
-/** The base as the file names it; undefined without one. */
+/** Returns the backing file name in a qcow2 header, or undefined if there is none. */
 export const backingOf = async (path: string): Promise<string | undefined> => (await headerOf(path))?.base
 
-/** Whether the file has snapshots inside. */
+/** Returns whether a qcow2 file has internal snapshots. */
 export const hasSnapshots = async (path: string): Promise<boolean> =>
   ((await headerOf(path))?.snapshots ?? 0) > 0
 
-/** The files under an overlay, the base last. Call `checkBacking` first. */
+/** Returns the backing files of an overlay, with the base last. Call `checkBacking` first. */
 export async function chainUnder(path: string): Promise<string[]> {
   const chain: string[] = []
   for (let file = path; file.endsWith('.qcow2') && chain.length < CHAIN_MAX;) {
@@ -50,8 +57,9 @@ export async function chainUnder(path: string): Promise<string[]> {
 }
 
 /**
- * @param layers Matches the names of the disk's other files in the same folder, if it was merged.
- * @throws GodwitError DATA_CORRUPT when the file leads to anything but these and the raw file `base`.
+ * Checks that an overlay's backing chain contains only the disk's own files.
+ * @param layers Matches the names of the disk's other files in the same folder, if the disk has been merged.
+ * @throws GodwitError DATA_CORRUPT when the chain has any file other than these layers and the raw file `base`.
  */
 export async function checkBacking(path: string, base: string, layers?: RegExp, depth = 1): Promise<void> {
   const header = await headerOf(path)
@@ -71,8 +79,9 @@ export async function checkBacking(path: string, base: string, layers?: RegExp, 
 }
 
 /**
- * Has an overlay that no program writes name another raw file. qemu-img would write over the old name, which a power cut can tear. Here
- * the new one is synced beside it, and one sector then changes from one to the other.
+ * Changes an overlay's backing file to the raw file `base`. No program may be writing the overlay. qemu-img would
+ * overwrite the old name, and a power cut could tear that write. This function syncs the new name at another offset,
+ * then switches to it with a write of one sector.
  */
 export async function setRawBacking(path: string, base: string): Promise<void> {
   const { formatAt = 0 } = (await headerOf(path)) ?? {}
@@ -86,14 +95,14 @@ export async function setRawBacking(path: string, base: string): Promise<void> {
   await file.datasync()
   sector.writeBigUInt64BE(BigInt(place), AT.baseOffset)
   sector.writeUInt32BE(Buffer.byteLength(base), AT.baseLength)
-  // Both formats take 8 bytes with their padding.
+  // The format name is replaced in place, because both `raw` and `qcow2` take 8 bytes with their padding.
   sector.writeUInt32BE('raw'.length, formatAt + 4)
   sector.fill(0, formatAt + 8, formatAt + 16).write('raw', formatAt + 8)
   await file.write(sector, 0, SECTOR_BYTES, 0)
   await file.datasync()
 }
 
-/** Undefined for a file that QEMU will refuse: one that is missing, or is not a qcow2 file. */
+/** Parses a qcow2 header. Returns undefined for a file that is missing or is not qcow2, which QEMU will refuse anyway. */
 async function headerOf(path: string): Promise<Header | undefined> {
   await using file = await open(path, 'r').catch((error: NodeJS.ErrnoException): undefined => {
     if (error.code !== 'ENOENT') throw error

@@ -28,15 +28,15 @@ const COUNTS_PER_BLOCK = CLUSTER_BYTES / COUNT_OF_ONE.length
 /** The highest bit of an entry says that no snapshot shares its cluster. It is given as a part of the upper 32 bits. */
 const COPIED = 0x8000_0000
 const AT = { l1: 40, countTable: 48 }
-/** A blank disk gets these tables too, because a guest begins to fill it from its start. */
+/** The number of leading L2 tables that even a blank disk gets, because a guest fills a disk from its start. */
 const FIRST_TABLES = 4
-/** The tables only save writes, so they are left out if they would take more than this share of the spare room. */
+/** The tables only save writes, so they are left out if they would take more than this share of the spare disk space. */
 const SPARE_SHARE = 1 / 16
-/** A file that grows by this much shows whether its file system has holes. */
+/** The amount by which a file is extended to test whether its file system supports sparse files. */
 const TRIAL_BYTES = 4 * 1024 ** 2
 
 /**
- * Adds the tables for those parts of the disk in which `content` has data. Not synced.
+ * Adds the tables for those parts of the disk in which `content` has data. The file is not synced.
  *
  * @param path An overlay that qemu-img has just made, and that no record names yet.
  * @param bytes The size of the disk.
@@ -78,13 +78,16 @@ export async function addTables(path: string, bytes: number, content: Manifest):
 /** Returns the bytes that were written to an overlay, or 0 if its file is missing or cannot be read. */
 export const writtenBytes = (path: string): Promise<number> => stat(path).then(writtenBytesIn, () => 0)
 
-/** The room that an overlay takes beyond its tables, which follow from the length of the file. */
+/**
+ * Returns the disk space that an overlay takes without its tables. The size of the tables is computed from the file's
+ * length.
+ */
 export function writtenBytesIn({ blocks, size }: Stats): number {
   const tableBytes = Math.floor(size / CLUSTER_BYTES) * (ENTRY_BYTES + COUNT_OF_ONE.length)
   return Math.max(0, roomOf({ blocks }) - tableBytes)
 }
 
-/** The numbers of the L2 tables, ascending. */
+/** Returns the numbers of the L2 tables to preallocate, in ascending order. */
 function tablesFor(bytes: number, content: Manifest): number[] {
   const chunksPerTable = TABLE_SPAN_BYTES / content.chunkBytes
   const all = Math.ceil(bytes / TABLE_SPAN_BYTES)
@@ -107,7 +110,7 @@ async function hasHoles(file: FileHandle): Promise<boolean> {
   return roomOf({ blocks }) < TRIAL_BYTES
 }
 
-/** Entries of a table that point to `count` clusters of the file, from the cluster `first` on. */
+/** Returns table entries that point to `count` consecutive clusters of the file, starting at cluster `first`. */
 function entriesFor(first: number, count: number, entryBytes: number, flags: number): Buffer {
   const entries = Buffer.alloc(count * entryBytes)
   for (let index = 0; index < count; index++) {

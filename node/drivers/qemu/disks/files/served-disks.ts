@@ -1,9 +1,9 @@
 /**
- * Guests whose base is still being written read it from a process (base-files.ts). When the file is complete, they switch to
- * it while they run, and need that process no more.
+ * Switches running guests from a served base to the finished base file. While a base is being written, guests read it
+ * from the writer process (base-files.ts). After the switch they do not need that process.
  *
- * Invariant: while this peer runs, a guest that has not switched has a server. base-files.ts sees to that until the file is complete,
- * and this file from then on.
+ * Invariant: while this peer runs, a guest that has not switched has a server. base-files.ts ensures that until the
+ * file is complete, and this file from then on.
  */
 import { basename, dirname } from 'node:path'
 import { exists } from '../../../../../storage/files/system/durable.ts'
@@ -22,14 +22,14 @@ export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
 
 export class ServedDisks {
   readonly #confinement: MachineRecord['confinement']
-  /** Those that are not known to have switched. */
+  /** The disks that are not yet known to have switched to their base file. */
   readonly #disks: Set<ServedDisk>
-  /** What ends the servers of this process, by socket. */
+  /** The functions that close the NBD servers in this process, by socket path. */
   readonly #servers = new Map<string, () => void>()
 
   constructor({ served = [], confinement }: MachineRecord) {
     this.#confinement = confinement
-    // Released versions do not record the socket.
+    // Records from older releases lack the socket path, so it is derived from the path of the base.
     const socketOf = (base: string): string => baseSocket(dirname(base), basename(base))
     this.#disks = new Set(served.map((disk) => ({ ...disk, socket: disk.socket ?? socketOf(disk.base) })))
   }
@@ -39,7 +39,7 @@ export class ServedDisks {
     return this.#disks.size === 0
   }
 
-  /** Needs no QMP: QEMU may be waiting for a read. */
+  /** Serves each complete base whose server has ended. It does not use QMP, because QEMU may be blocked on a read. */
   async serve(): Promise<void> {
     for (const disk of this.#disks) {
       const { base, socket } = disk
@@ -53,7 +53,7 @@ export class ServedDisks {
     }
   }
 
-  /** Switches the disks whose file is complete. */
+  /** Switches each disk whose base file is complete from the socket to that file. */
   async switch(qmp: Qmp): Promise<void> {
     for (const disk of this.#disks) {
       if (!(await exists(disk.base))) continue
@@ -64,7 +64,7 @@ export class ServedDisks {
     if (this.#disks.size === 0) this.close()
   }
 
-  /** Other guests that read from one of the servers start their own. */
+  /** Closes this guest's servers. If another guest reads from such a server, its own `ServedDisks` starts a new server. */
   close(): void {
     this.#disks.clear()
     for (const close of this.#servers.values()) close()
@@ -76,7 +76,7 @@ async function switchToFile(qmp: Qmp, { index, base }: ServedDisk): Promise<void
   const nodes = await nodesOf(qmp)
   const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)
   const [served, written] = [`disk${index}-served`, `disk${index}-base`]
-  // An earlier peer may have done a part of it.
+  // Each step is checked first, because the peer may have done part of the switch before a restart.
   if (!has(served)) return
   if (!has(written))
     await tryingRing(async (hasRing) => {

@@ -1,4 +1,7 @@
-/** Background work on this host's disks: merging overlays, letting the store refer to bases, and moving disks to another pool. */
+/**
+ * Runs the background work on this host's disks: merging overlays, letting the store refer to bases, and moving disks
+ * to another pool.
+ */
 import { join } from 'node:path'
 import { failureOf } from '../../../../../protocols/errors.ts'
 import type { VmId } from '../../../../../protocols/ids.ts'
@@ -12,13 +15,13 @@ import type { Inventory } from './inventory.ts'
 import { rejoinNames } from './rejoin.ts'
 import { basesIn, checkPoolChange } from './pool-change.ts'
 
-/** A merge waits this long to hear whether it has to hurry. */
+/** The timeout for the free space check that tells a merge whether to hurry. */
 const ROOM_ANSWER_MS = 250
 
 export class Background {
   readonly #folders: DiskFolders
   readonly #settle: (vm: VmId) => Promise<void>
-  /** The bases that are ready in the next pool of a VM whose guest still runs. */
+  /** The bases that have been prepared in a VM's destination pool while its guest still runs. */
   readonly #ready = new Map<VmId, { readonly key: string; readonly bases: AsyncDisposable }>()
 
   /** The present folders and the orphaned bases at the last check, as one text, so that a change is noticed. */
@@ -32,7 +35,8 @@ export class Background {
   }
 
   async mergeNext(vms: readonly VmId[], leaving: readonly VmId[]): Promise<boolean> {
-    // A merge would outdate the base that is ready in the next pool.
+    // VMs that wait for a change of pool are merged only if space is short, because a merge outdates the base that is
+    // ready in the destination pool.
     const waiting = new Set([...leaving, ...this.#ready.keys()])
     const merged = await this.#inEach((here) => {
       const own = vms.filter((vm) => here.vms.has(vm)).map((vm) => here.setOf('vms', vm))
@@ -42,7 +46,10 @@ export class Background {
     return merged.includes(true)
   }
 
-  /** A pool that hangs is asked only once, because each question holds a thread. Until it answers, room counts as short. */
+  /**
+   * Returns whether any folder is short of space. Only one query runs at a time, because each query of a hung pool
+   * blocks a thread. Until the pool answers, space counts as short.
+   */
   #isAnyShort(): Promise<boolean> {
     const isShort = (here: Inventory): Promise<boolean> => {
       const kinds = ['vms', 'copies'] as const
@@ -72,13 +79,15 @@ export class Background {
             await here.held.hold(image, path, isBase)
         }
     })
-    // The bases come first, so that chunks move from an orphan into a base, and need not be copied.
+    // Orphaned files are freed after the bases are indexed, so that the store can refer to a base for their chunks
+    // instead of copying them.
     await this.#inEach((here) => here.held.freeOrphans(orphans))
   }
 
   /**
-   * When a pool goes or comes, or the store is left with a file that no disk has, any base of this host may have the chunks that were held
-   * there. A folder that was copied without its hard links also shows by such files.
+   * Has all bases indexed again when a pool appears or disappears, or when the store holds a file that no disk uses.
+   * Any base of this host may have the chunks that were stored there. Such orphaned files also reveal a folder that was
+   * copied without its hard links.
    */
   async #noticeChanges(orphans: readonly Orphan[]): Promise<void> {
     const folders = this.#folders
@@ -104,7 +113,7 @@ export class Background {
     for (const [vm, { bases, key }] of this.#ready) {
       if (changes.some((each) => each.vm === vm && each.key === key)) continue
       this.#ready.delete(vm)
-      // Its pool may hang.
+      // The release of the bases is not awaited, because their pool may hang.
       void Promise.resolve(bases[Symbol.asyncDispose]()).catch(() => {})
     }
     await oneByOne(changes, async ({ from, key, to, vm }) => {
@@ -125,7 +134,7 @@ export class Background {
   }
 }
 
-/** A failure holds up none of the others, and is thrown at the end. */
+/** Runs `work` on each item in sequence. A failure does not stop the remaining items, and is thrown at the end. */
 async function oneByOne<I, T>(items: readonly I[], work: (item: I) => Promise<T>): Promise<T[]> {
   const results: Promise<T>[] = []
   for (const item of items) {

@@ -1,4 +1,7 @@
-/** The disks of synchronous copies in one folder (../../pairing/copies.ts), by the names of their folders. */
+/**
+ * Creates, checks and promotes the disks of synchronous copies (../../pairing/copies.ts) in one disk folder. A copy is
+ * identified by the name of its subfolder.
+ */
 import { access, rename } from 'node:fs/promises'
 import { type DiskState, imagesOf } from '../../../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
@@ -13,7 +16,7 @@ import type { Inventory } from './inventory.ts'
 import { readyToOpen, sharedBaseOf, writeRecord } from './records.ts'
 import { adopt, type Extras } from './vm-disks.ts'
 
-/** `fill` adds files to the folder before it gets its name. */
+/** The description of a copy to create. `fill` adds files to the copy's folder before the folder gets its final name. */
 export type NewCopy = {
   readonly state: DiskState
   readonly origin: string

@@ -1,8 +1,10 @@
 /**
- * A container that gets another image loses what it has written, except in the folders that the image declares as VOLUME. Only its own start
- * can read disk 1, so it deletes the rest then. A file beside the disks asks for that, with a token that disk 1 keeps once it is done.
+ * Arranges that a container which gets another image loses its written files, except in the folders that the image
+ * declares as VOLUME. Only the container's own startup can read disk 1, so the files are deleted then. A marker file
+ * beside the disks requests the deletion, with a token that disk 1 stores once the deletion is done.
  *
- * Invariant: the file goes with these disks, so it never empties those of a restore. If it is lost, nothing is deleted.
+ * Invariant: the marker file belongs to these disks, so it never empties restored disks. If the marker is lost, nothing
+ * is deleted.
  */
 import { randomUUID } from 'node:crypto'
 import { dirname, join } from 'node:path'
@@ -25,6 +27,10 @@ export async function keepChanges(
   return true
 }
 
-/** Empty if nothing is to be deleted. @param slot Of the image. */
+/**
+ * Returns the token that requests the deletion of a container's changes, or an empty string if nothing is to be
+ * deleted.
+ * @param slot The disk slot of the container's image.
+ */
 export const emptyingOf = ({ disks }: QemuMachine, slot: number): string =>
   textOf(join(dirname(disks[0]?.path ?? ''), `emptying${slot}`), 'utf8')

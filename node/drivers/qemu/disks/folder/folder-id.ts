@@ -1,6 +1,7 @@
 /**
- * Tells the folder of this host's disks from another one at its path: an empty mount point, or a disk that was given up and has returned.
- * `disks/id` in the folder and `disks.id` beside it have the same random id. Without `disks.id` the host accepts the folder that it finds.
+ * Detects when another folder is at the path of this host's disk folder: an empty mount point, or a disk that was given
+ * up and has returned. `disks/id` in the folder and `disks.id` beside it have the same random id. Without `disks.id`
+ * the host accepts the folder that it finds.
  *
  * Invariant: the id is durable in the folder before it is recorded beside it.
  */
@@ -12,7 +13,10 @@ import { writeWhole } from '../../../../../storage/files/system/durable.ts'
 import { idRecordOf, unknownFolderFailure } from '../../../../vm/disks-folder.ts'
 
 export class FolderId {
-  /** It stays set until the peer restarts, because only a start reads what a folder has. */
+  /**
+   * Whether the folder's id differs from the recorded id. It stays set until the peer restarts, because the folder's
+   * contents are read only at startup.
+   */
   isUnknown = false
   readonly #folder: string
   readonly #inside: string
@@ -30,7 +34,10 @@ export class FolderId {
     else this.isUnknown = found !== this.#recorded
   }
 
-  /** Reads the id again, because a disk can be mounted or unmounted while the peer runs. @throws GodwitError IO for another folder. */
+  /**
+   * Checks the folder's id again, because a disk can be mounted or unmounted while the peer runs.
+   * @throws GodwitError IO if the id differs.
+   */
   async check(): Promise<void> {
     if (this.#recorded !== undefined && (await readId(this.#inside)) !== this.#recorded) this.isUnknown = true
     this.refuseUnknown()

@@ -1,8 +1,9 @@
 /**
- * The folders of disks of this host: that in its data folder, and one in each pool (../../../common/pools.ts). The disks of a VM are all in
- * one of them.
+ * Manages this host's disk folders: one in the data folder, and one in each pool (../../../common/pools.ts). All disks
+ * of a VM are in the same folder.
  *
- * Invariant: a pool's record names disks before they are made there. While it is away, their VM gets no others on this host.
+ * Invariant: a pool's record names disks before they are created there. While the pool is unavailable, their VM gets no
+ * other disks on this host.
  */
 import { join } from 'node:path'
 import type { VmId } from '../../../../../protocols/ids.ts'
@@ -17,11 +18,11 @@ export type FoldersOptions = Omit<FolderOptions, 'pool'> & { readonly pools?: re
 export class DiskFolders {
   readonly main: Inventory
   readonly all: readonly Inventory[]
-  /** The pool that a VM's spec names. */
+  /** Returns the name of the pool in a VM's spec. */
   wishOf: (vm: VmId) => string | undefined = () => undefined
-  /** Called when a pool that was away at the start has been read. */
+  /** The callback for when a pool that was unavailable at startup has been loaded. */
   onLoaded = async (): Promise<void> => {}
-  /** By folder, the disks that are being made there. */
+  /** The disks that are being created, each with its disk folder. */
   readonly #making = new Set<{ readonly here: Inventory; readonly path: string }>()
 
   constructor({ pools = [], ...options }: FoldersOptions) {
@@ -59,7 +60,7 @@ export class DiskFolders {
     await Promise.all(loads)
   }
 
-  /** Those that can be used now. */
+  /** Returns the disk folders that are currently usable. */
   present(): Inventory[] {
     return this.all.filter(({ id, pool }) => !id.isUnknown && pool?.isAway !== true)
   }
@@ -68,13 +69,13 @@ export class DiskFolders {
     return this.all.find((here) => here[kind].has(name))
   }
 
-  /** A pool that is away, and has disks or a copy of the VM. */
+  /** Returns an unavailable pool that has the VM's disks or a synchronous copy of them. */
   awayFor(vm: VmId): Pool | undefined {
     const isOfVm = (path: string): boolean => path === `vms/${vm}` || path.startsWith(`copies/${vm}.`)
     return this.all.find(({ pool }) => pool?.isAway === true && pool.contents.some(isOfVm))?.pool
   }
 
-  /** The data folder stands in for a pool that this host lacks. */
+  /** Returns the disk folder of the named pool. If this host lacks the pool, the disk folder in the data folder is used. */
   named(name: string | undefined): Inventory {
     return (
       this.all.find(({ pool }) => pool !== undefined && pool.name === name && pool.state() !== undefined) ??
@@ -82,18 +83,24 @@ export class DiskFolders {
     )
   }
 
-  /** Where the VM's disks belong. */
+  /** Returns the folder in which the VM's disks belong according to its spec. */
   wished(vm: VmId): Inventory {
     return this.named(this.wishOf(vm))
   }
 
-  /** Runs `work` on the folder that has these disks, or else on that of the data folder. @throws GodwitError IO when their pool is away. */
+  /**
+   * Runs `work` on the folder that has the named disks, or on the main disk folder if no folder has them.
+   * @throws GodwitError IO when their pool is unavailable.
+   */
   async in<T>(kind: Kind, name: string, work: (here: Inventory) => Promise<T>): Promise<T> {
     if (kind !== 'kept') this.awayFor(name.split('.')[0] ?? '')?.refuseAway()
     return this.on(this.holding(kind, name) ?? this.main, work)
   }
 
-  /** As `in`, for work that may make these disks in that folder. */
+  /**
+   * Runs `work` that may create the named disks in the folder `here`. The disks are added to the pool's record first.
+   * Throws as `in` does.
+   */
   async making<T>(
     here: Inventory,
     kind: Kind,
@@ -113,13 +120,14 @@ export class DiskFolders {
     })
   }
 
-  /** Runs `work` on that folder. */
+  /** Runs `work` on the folder `here`, then updates the record of its pool's contents. */
   on<T>(here: Inventory, work: (here: Inventory) => Promise<T>): Promise<T> {
     return (here.pool ?? ALWAYS_THERE).guard(async () => {
       try {
         return await work(here)
       } finally {
-        // A record that names too much only stops a VM while the pool is away.
+        // A failed update is ignored. A record that names too many disks only keeps a VM from starting while the pool
+        // is unavailable.
         await this.#record(here).catch(() => {})
       }
     })

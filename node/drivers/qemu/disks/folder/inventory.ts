@@ -1,5 +1,5 @@
 /**
- * What one folder of disks has (../disks.ts), and which bases those disks keep.
+ * Tracks the disks in one disk folder (../disks.ts), and the bases that those disks use.
  *
  * Invariant: a base is deleted, taken by a merge, or given a new disk only in `inTurn`.
  */
@@ -41,13 +41,13 @@ export type WithWriter = (name: string, work: (writer: Writer | undefined) => Pr
 
 export type FolderOptions = HeldBases['stores'] & {
   readonly folder: string
-  /** Absent for the data folder. */
+  /** The pool that contains the folder. It is absent for the disk folder in the data folder. */
   readonly pool?: Pool
-  /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
+  /** Returns a VM's guest if it runs. Without this function only the disks of stopped VMs can be captured. */
   readonly runningGuest?: (vm: VmId) => Promise<RunningGuest | undefined>
   readonly work?: WorkInProgress
   readonly mergeSizes?: MergeSizes
-  /** The turns in which guests are started. */
+  /** The per-VM queue that serialises the starts of guests with other work on their disks. */
   readonly starts?: Starts
 }
 
@@ -70,15 +70,15 @@ export class Inventory {
   readonly upkeep: DiskUpkeep
   readonly reserve: MergeReserve
   readonly inTurn = turns()
-  /** Of disks.json, by folder. */
+  /** Serialises the writes of each folder's disks.json. */
   readonly writing = turnsByKey<string>()
   withCopyWriter: WithWriter = (_, work) => work(undefined)
-  /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
+  /** Whether some disks.json is unreadable. Its disks may use any base, so no base is deleted while this is set. */
   hasUnreadable = false
-  /** Bases of disks that are about to be made. */
+  /** The bases that are kept for disks that are about to be created. */
   readonly #expected = new Set<readonly ImageId[]>()
 
-  /** @param storeReserves The reserves of the folders that share a file system with the chunk store. */
+  /** @param storeReserves Returns the merge reserves of the folders that share a file system with the chunk store. */
   constructor(
     { folder, mergeSizes, pool, runningGuest, starts, work, ...stores }: FolderOptions,
     storeReserves: () => readonly MergeReserve[],
@@ -114,7 +114,8 @@ export class Inventory {
       work: this.work,
       bases: () => this.usedBases(),
       openBase: (image, vm) => this.openBase(vm, image),
-      // Beside an unreadable record no base is deleted, so a move that is cancelled would leave the process that writes it.
+      // No base is written ahead while a disks.json is unreadable. Bases are not deleted then, so a cancelled move
+      // would leave the writer process behind.
       writeAhead: (manifest) => void (this.hasUnreadable || this.bases.writeAhead(manifest)),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
       inTurn: this.inTurn,
@@ -136,7 +137,7 @@ export class Inventory {
         if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
     const found = await Promise.all(KINDS.map((kind) => Array.fromAsync(this.#recordsIn(kind))))
     await this.stores.chunks.files.attach(this.held.folder, this.pool ?? ALWAYS_THERE)
-    // All at once, because others may look at a pool that returns.
+    // The records are added in one synchronous step, because other code may query a returning pool while it loads.
     for (const [kind, name, { disks, kept, origin }] of found.flat()) {
       this[kind].set(name, disks)
       if (kind === 'vms') this.origins.set(name, origin)
@@ -146,7 +147,10 @@ export class Inventory {
     await this.upkeep.sizeReserve(this.allSets())
   }
 
-  /** A VM whose disks.json is damaged does not start, because its folder exists already; other VMs are not affected. */
+  /**
+   * Yields the readable disks.json records of one kind. A VM whose record is damaged does not start, because its folder
+   * already exists. Other VMs are not affected.
+   */
   async *#recordsIn(kind: Kind): AsyncGenerator<[Kind, name: string, record: DiskRecord]> {
     for (const name of await readdir(this.pathOf(kind))) {
       const folder = this.pathOf(kind, name)
@@ -191,7 +195,10 @@ export class Inventory {
     return KINDS.flatMap((kind) => [...this[kind].keys()].map((name) => this.setOf(kind, name)))
   }
 
-  /** Renames the folder first, so that a crash never leaves a part of the disks under the old name. */
+  /**
+   * Deletes a set of disks and their unused bases. The folder is renamed first, so that a crash never leaves a part of
+   * the disks under the old name.
+   */
   async delete(kind: Kind, name: string): Promise<void> {
     const disks = this[kind].get(name)
     if (disks === undefined) return
@@ -205,13 +212,16 @@ export class Inventory {
     await this.deleteUnusedBases(disks)
   }
 
-  /** Begins at once, so that a later `drop` ends it. The id is read again before staged disks are used. */
+  /**
+   * Stages disks for an incoming VM. The work begins synchronously, so that a later `drop` cancels it. The folder's id
+   * is read again before the staged disks are used.
+   */
   async stage(...terms: Parameters<StagedDisks['stage']>): Promise<void> {
     this.id.refuseUnknown()
     await this.staged.stage(...terms)
   }
 
-  /** Begins at once, like `stage`. */
+  /** Starts to write the bases of images that are still being fetched. Like `stage`, it begins synchronously. */
   async foresee(...terms: Parameters<StagedDisks['foresee']>): Promise<void> {
     this.id.refuseUnknown()
     await this.staged.foresee(...terms)
@@ -227,7 +237,10 @@ export class Inventory {
     await syncFolder(join(this.folder, 'bases'))
   }
 
-  /** By slot, what serves each base until its file is complete. That would hide a frozen overlay, so such a disk waits for the file. */
+  /**
+   * Returns, by slot, the socket that serves each disk's base while its file is incomplete. A socket would hide a
+   * frozen overlay, so a disk with layers waits for the file.
+   */
   sockets(disks: readonly Disk[]): Promise<(string | undefined)[]> {
     const sockets = disks.map(async (disk) => {
       const image = sharedBaseOf(disk)
@@ -239,7 +252,7 @@ export class Inventory {
 
   /** Keeps these bases until the result is disposed of. */
   async expect(images: readonly ImageId[]): Promise<AsyncDisposable> {
-    // In turn, because a merge may be taking one of them.
+    // The bases are registered in the folder's queue, because a merge may be taking over one of them.
     await this.inTurn(async () => this.#expected.add(images))
     return {
       [Symbol.asyncDispose]: async () => {
@@ -257,7 +270,10 @@ export class Inventory {
     if (!this.isUsed(image)) await this.bases.delete(image)
   }
 
-  /** Whether an overlay may be based on the image. @param except Disks that do not count. */
+  /**
+   * Returns whether an overlay may be based on the image.
+   * @param except The disks to ignore.
+   */
   isUsed(image: ImageId, except: readonly Disk[] = []): boolean {
     return this.hasUnreadable || this.id.isUnknown || this.usedBases(except).includes(image)
   }
@@ -281,7 +297,10 @@ export class Inventory {
   }
 }
 
-/** A move or a shutdown that comes meanwhile waits. */
+/**
+ * Runs a merge step with exclusive use of a running guest's disks, if there is a guest. A move or shutdown that is
+ * requested meanwhile waits.
+ */
 async function withGuest(
   guest: RunningGuest | undefined,
   work: (writer: Writer | undefined) => Promise<void>,

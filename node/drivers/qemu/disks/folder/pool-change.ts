@@ -1,9 +1,10 @@
 /**
- * Brings the disks of a VM into another folder:
+ * Moves the disks of a VM to the disk folder of another pool:
  *
  *   while the guest runs: write the bases there, from the store ─▶ once it is off: copy the other files ─▶ rename ─▶ delete the old ones
  *
- * Invariant: no guest starts between the last two steps. So if a crash leaves the disks in both folders, they are equal.
+ * Invariant: no guest starts between the last two steps. So if a crash leaves the disks in both folders, both copies
+ * are equal.
  */
 import { link, mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -26,7 +27,11 @@ const PROGRESS_MS = 1_000
 export const basesIn = (here: Inventory, vm: VmId): ImageId[] =>
   (here.vms.get(vm) ?? []).flatMap((disk) => baseOf(disk) ?? [])
 
-/** @param name The VM's name, for the message. @throws GodwitError QUOTA when `to` lacks the room for what it does not have yet of the disks. */
+/**
+ * Checks that the destination folder has space for the parts of a VM's disks that it does not have yet.
+ * @param name The VM's name, for the message.
+ * @throws GodwitError QUOTA when `to` lacks that space.
+ */
 export async function checkPoolChange(from: Inventory, to: Inventory, vm: VmId, name: string): Promise<void> {
   let neededBytes = await ownFilesBytes(from, vm)
   for (const image of new Set(basesIn(from, vm))) {
@@ -48,7 +53,10 @@ export async function checkPoolChange(from: Inventory, to: Inventory, vm: VmId, 
   })
 }
 
-/** What the files take that are copied once the guest is off: the overlays, and a base that a merge is writing. */
+/**
+ * Returns the size of the files that are copied once the guest is off: the overlays, and any base that a merge is
+ * writing.
+ */
 async function ownFilesBytes(here: Inventory, vm: VmId): Promise<number> {
   const folder = here.pathOf('vms', vm)
   let bytes = 0
@@ -61,7 +69,10 @@ async function ownFilesBytes(here: Inventory, vm: VmId): Promise<number> {
   return bytes
 }
 
-/** Nothing else may work on the disks meanwhile. @throws GodwitError ILLEGAL_STATE while the guest runs; QUOTA; DISK_FULL */
+/**
+ * Moves a stopped VM's disks to another folder. Nothing else may work on the disks meanwhile.
+ * @throws GodwitError ILLEGAL_STATE while the guest runs; QUOTA; DISK_FULL
+ */
 export async function changePool(from: Inventory, to: Inventory, vm: VmId): Promise<void> {
   const [disks, folder, partial] = [
     from.vms.get(vm),
@@ -94,7 +105,7 @@ export async function changePool(from: Inventory, to: Inventory, vm: VmId): Prom
   await from.inTurn(() => from.delete('vms', vm))
 }
 
-/** Copies the files that `to` lacks, synced. */
+/** Copies the files that `to` lacks, and syncs them. */
 async function copyRest(from: string, to: string, onProgress: (doneBytes: number) => void): Promise<void> {
   const present = await readdir(to)
   const names = (await readdir(from)).filter((name) => !present.includes(name))

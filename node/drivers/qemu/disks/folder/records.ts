@@ -1,4 +1,7 @@
-/** disks.json in the folder of a VM's disks, of a kept copy or of a synchronous copy, and what is checked before these are opened. */
+/**
+ * Reads and writes disks.json, the record in the folder of a VM's disks, a kept copy or a synchronous copy. Also checks
+ * the disks before they are opened.
+ */
 import { join } from 'node:path'
 import { z } from 'zod'
 import { GodwitError } from '../../../../../protocols/errors.ts'
@@ -36,7 +39,7 @@ const recordSchema = z.object({
       }),
     )
     .max(DISKS_MAX),
-  /** Written just before the folder moves to `kept/`. Older versions did not write it. */
+  /** The details of a kept copy, written just before the folder moves to `kept/`. Records of older releases lack them. */
   kept: z
     .object({
       atMs: z.number().min(0),
@@ -54,17 +57,17 @@ const recordSchema = z.object({
     })
     .optional(),
   origin: z.string().optional(),
-  /** Of overlays that may still have to be renamed (../files/changed-overlays.ts). */
+  /** The token of new overlays that may still have to be renamed into place (../files/changed-overlays.ts). */
   swap: z.string().optional(),
 })
 
-/** Older versions wrote disks.json without a checksum. */
+/** The keys that are accepted in a disks.json without a checksum, as older releases wrote it. */
 const KEYS_WITHOUT_SUM = Object.keys(recordSchema.shape)
 
 export type DiskRecord = z.infer<typeof recordSchema>
 export type Kept = NonNullable<DiskRecord['kept']>
 
-/** The image of its file in `bases/`; undefined for a disk that has a base of its own. */
+/** Returns the image of a disk's base file in `bases/`, or undefined if the disk has a base of its own. */
 export const sharedBaseOf = (disk: Disk): ImageId | undefined =>
   disk.layers?.own === undefined ? baseOf(disk) : undefined
 
@@ -80,7 +83,7 @@ export const readRecord = (folder: string): Promise<DiskRecord | undefined> =>
 export const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
   writeWhole(join(folder, 'disks.json'), (file) => file.writeFile(jsonWithSum(record)))
 
-/** The QEMU of a running guest locks the disks. */
+/** Throws ILLEGAL_STATE if a guest runs on the disks. QEMU's file locks show whether it does. */
 export async function refuseInUse(
   vm: VmId,
   folder: string,
@@ -101,7 +104,10 @@ export async function readyToOpen(name: string, folder: string, disks: readonly 
   await checkHeaders(folder, disks)
 }
 
-/** After a crash the guest's last writes may be in an overlay that does not have its name yet (../files/layers.ts). */
+/**
+ * Completes the freezes that a crash has interrupted. The guest's last writes may be in an overlay that does not have
+ * its final name yet (../files/layers.ts).
+ */
 export async function finishFreezes(name: string, folder: string, disks: readonly Disk[]): Promise<void> {
   for (const [slot, { layers }] of disks.entries()) {
     if (layers === undefined || !(await isHalfFrozen(folder, slot, layers))) continue
@@ -111,13 +117,14 @@ export async function finishFreezes(name: string, folder: string, disks: readonl
 }
 
 /**
- * A pool may have been replaced by a copy that was made before the last merge. Its files are then not the ones that the peer has in mind.
+ * Checks that disks.json is as recent as the peer's state in memory. A pool may have been replaced by a copy from
+ * before the last merge, which has other files than the peer expects.
  *
  * @throws GodwitError DATA_CORRUPT when disks.json is behind `disks`.
  */
 export async function checkRecord(folder: string, disks: readonly Disk[]): Promise<void> {
   const stored = (await readRecord(folder))?.disks ?? []
-  // A merge that is ahead on disk has failed while it saved its record, and repeats that step.
+  // A record that is ahead on disk is accepted. Its merge failed while saving the record, and will repeat that step.
   const isBehind = disks.some(({ layers }, slot) => progressOf(stored[slot]?.layers) < progressOf(layers))
   if (isBehind)
     throw new GodwitError({

@@ -1,6 +1,7 @@
 /**
- * Gives back the room that a folder of disks takes twice after it was copied without its hard links. A merged disk has two names for its
- * top overlay (../files/layers.ts) and two for its base, and such a copy makes a file of each name.
+ * Restores hard links to reclaim the space that a folder of disks takes twice after it was copied without its hard
+ * links. A merged disk has two names for its top overlay (../files/layers.ts) and two for its base, and such a copy
+ * makes a file of each name.
  */
 import { join } from 'node:path'
 import { exists } from '../../../../../storage/files/system/durable.ts'
@@ -22,14 +23,17 @@ export async function rejoinNames(here: Inventory): Promise<void> {
     }
 }
 
-/** The files of a disk, each with a second name that it should have, and that is another file. Nothing reads those other files. */
+/**
+ * Returns pairs of a disk's file and a name that should be a hard link to it, but is a separate file. Nothing reads
+ * those separate files.
+ */
 async function splitNames(
   here: Inventory,
   { disks, folder }: DiskSet,
   slot: number,
 ): Promise<[string, string][]> {
   const disk = disks()[slot]
-  // A merge that is in progress deletes both second names by itself.
+  // A disk with a merge in progress is skipped, because the merge deletes both duplicate names anyway.
   if (disk?.layers?.state !== 'merged') return []
   const { content, number } = disk.layers
   const names: [string, string][] = [[diskPath(folder, slot), join(folder, layerName(slot, number + 1))]]

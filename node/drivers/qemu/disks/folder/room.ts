@@ -1,4 +1,4 @@
-/** What the disks in one folder take of its file system, and what new ones can get. */
+/** Measures the space that the disks in one folder take, and checks whether new disks fit. */
 import { stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../../../protocols/errors.ts'
@@ -11,11 +11,11 @@ import type { Disk } from './staged-disks.ts'
 import { type Inventory, type Kind, KINDS } from './inventory.ts'
 import { sharedBaseOf } from './records.ts'
 
-/** Of a base that other disks have too. */
+/** Returns the image of a disk's base if disks other than `disks` use that base too. */
 const sharedIn = (here: Inventory, disks: readonly Disk[], disk: Disk): ImageId | undefined =>
   here.isUsed(baseOf(disk) ?? '', disks) ? baseOf(disk) : undefined
 
-/** What the deletion of these disks would free. */
+/** Returns the bytes that deleting the named disks would free. */
 export async function ownBytes(here: Inventory, kind: Kind, name: string): Promise<number> {
   const [disks, folder] = [here[kind].get(name) ?? [], here.pathOf(kind, name)]
   const unshared = disks.filter((disk) => sharedIn(here, disks, disk) === undefined)
@@ -46,7 +46,11 @@ export async function usageOf(here: Inventory): Promise<FolderUsage> {
   return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, items }
 }
 
-/** @throws GodwitError QUOTA when disks of these images cannot fit, even in the room that kept copies and the store take now. */
+/**
+ * Checks that disks made from `images` can fit in the folder.
+ * @throws GodwitError QUOTA when they do not fit, even with the space that kept copies and the chunk store currently
+ * take.
+ */
 export async function checkRoom(here: Inventory, what: string, images: readonly ImageData[]): Promise<void> {
   const lacking = new Map(
     images.flatMap(({ dataBytes, image }) => (here.isUsed(image) ? [] : [[image, dataBytes]])),

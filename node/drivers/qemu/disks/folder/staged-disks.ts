@@ -1,16 +1,17 @@
 /**
- * Disks of VMs that still run on another host. A move brings their images here in rounds, and after each round the disks are made equal
- * to the newest images, so that little is left to write when the guest is off:
+ * Stages the disks of VMs that still run on another host. A move brings their images here in rounds, and after each
+ * round the disks are made equal to the newest images, so that little is left to write when the guest is off:
  *
  *   (none) ──stage(A)──▶ an overlay on a base of this host, with the chunks in which A differs from it
  *                           │ ▲
  *                           │ └─stage(B): the chunks in which B differs from A
  *                           └──prepare(B): renamed, these are the disks of the VM (../disks.ts)
  *
- * The base is one that other disks here use already, if the image differs from it in little; else that of the image itself. That file
- * is begun while the image is fetched (`foresee`), from the chunks that this host has.
+ * A staged disk reuses the base of other disks on this host, if the image differs little from that base. Otherwise the
+ * image gets its own base file, which is begun while the image is fetched (`foresee`), from the chunks that this host
+ * has.
  *
- * Invariant: these files are deleted at the next start. So it is only in memory which parts of them are written.
+ * Invariant: staged files are deleted at the peer's next start. So their written parts are tracked only in memory.
  */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -29,13 +30,17 @@ import { turns } from '../../../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../../../common/work.ts'
 
 /**
- * The most that is written before the destination reports a round: minutes on a slow disk, while an older source withdraws a move without
- * progress after half an hour. Beyond it the disk gets a base of its own, which is written while the guest runs on it.
+ * The most data that is written into a staged overlay before the destination reports a round. That takes minutes on a
+ * slow disk, and a source of an older release withdraws a move after half an hour without progress. A disk that differs
+ * more gets a base of its own, which is written while the guest runs on it.
  */
 const DIFFERENCE_BYTES_MAX = 16 * 1024 ** 3
-/** An image that has less than half in common with a base is a base itself. */
+/** The largest share of an image that may differ from a reused base. An image that differs more gets its own base. */
 const DIFFERENCE_SHARE_MAX = 0.5
-/** Their manifests are compared with that of the image: some milliseconds for each 10 GiB of data. */
+/**
+ * The most bases whose manifests are compared with an image's manifest. A comparison takes some milliseconds for each
+ * 10 GiB of data.
+ */
 const CANDIDATES_MAX = 32
 
 /** An entry of disks.json. */
@@ -43,13 +48,19 @@ export type Disk = {
   /** The image of the base file under the overlay. */
   readonly image: ImageId
   readonly bytes: number
-  /** The image that the disk had as its content when it was made; absent if it was that of the base. */
+  /** The image that was the disk's content at its creation. It is absent if that was the image of the base. */
   readonly madeFrom?: ImageId | undefined
-  /** It was made from `image` after the others. One that has replaced a disk keeps the `madeFrom` of that disk. */
+  /**
+   * Set if the disk was created from `image` after the VM's other disks. A replacement keeps the `madeFrom` of the disk
+   * that it replaced.
+   */
   readonly later?: 'added' | 'replaced' | undefined
-  /** The newest renewal of its VM's disks. */
+  /** The id of the latest disk update ("renewal") that was applied to the VM's disks. */
   readonly renewal?: string | undefined
-  /** Once its overlay has been frozen. `image` is then no longer what lies under it. */
+  /**
+   * The merge state, present once the disk's overlay has been frozen. From then on, `image` does not describe what lies
+   * under the overlay.
+   */
   readonly layers?: Layers | undefined
 }
 
@@ -57,7 +68,7 @@ type StagedDisk = {
   readonly path: string
   readonly base: ImageId
   readonly bytes: number
-  /** Undefined while it is being written. */
+  /** The manifest of the disk's current content, or undefined while the disk is being written. */
   content: Manifest | undefined
 }
 
@@ -69,22 +80,22 @@ type Staged = {
   /** Images whose bases are written ahead. They are incomplete, so they do not count as bases in use. */
   readonly foreseen: Set<ImageId>
   readonly ended: AbortController
-  /** One call after the other. */
+  /** Serialises the calls that work on this VM's staged disks. */
   readonly inTurn: Ports['inTurn']
 }
 
 type Ports = {
-  /** That of the VMs' disks. */
+  /** The folder that contains the VMs' disks. */
   readonly folder: string
   readonly stores: Stores
   readonly work: WorkInProgress
-  /** Images that disks of this host are based on. */
+  /** Returns the images that disks of this host are based on. */
   readonly bases: () => readonly ImageId[]
   /** Resolves when the base can be read, with the socket that serves it until its file is complete. */
   readonly openBase: (image: ImageId, vm: VmId) => Promise<string | undefined>
   readonly writeAhead: (manifest: Manifest) => void
   readonly deleteUnusedBase: (image: ImageId) => Promise<void>
-  /** No base is deleted meanwhile. */
+  /** Runs `change` in the disk folder's queue, so that no base is deleted meanwhile. */
   readonly inTurn: <T>(change: () => Promise<T>) => Promise<T>
 }
 
@@ -96,7 +107,7 @@ export class StagedDisks {
     this.#ports = ports
   }
 
-  /** Images whose bases are in use. */
+  /** Returns the images of the bases under the staged disks of `vm`, or of all VMs. */
   bases(vm?: VmId): ImageId[] {
     const all = vm === undefined ? [...this.#vms.values()] : [this.#vms.get(vm)]
     return all.flatMap((staged) => staged?.disks.map(({ base }) => base) ?? [])
@@ -106,7 +117,7 @@ export class StagedDisks {
     return join(this.#ports.folder, `${vm}.staged${PARTIAL}`)
   }
 
-  /** The disks of a VM, if they have the content of these images. */
+  /** Returns a VM's staged disks if their content equals the images `sources`. */
   find(vm: VmId, sources: DiskState): Disk[] | undefined {
     const disks = this.#vms.get(vm)?.disks ?? []
     const isEqual = sources.every(({ image, bytes }, index) => {
@@ -121,12 +132,15 @@ export class StagedDisks {
     )
   }
 
-  /** They are the VM's disks now, under another name. */
+  /** Forgets a VM's staged disks without deleting them. Call it once they have been renamed to be the VM's disks. */
   release(vm: VmId): void {
     this.#vms.delete(vm)
   }
 
-  /** @throws GodwitError DISK_FULL before anything is written, when there is no room for it. */
+  /**
+   * Makes a VM's staged disks equal to the images `sources`.
+   * @throws GodwitError DISK_FULL before writing data for which there is no space.
+   */
   async stage(vm: VmId, sources: DiskState, bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
     if (this.#vms.get(vm)?.ended.signal.aborted === true) await this.drop(vm)
     const staged = this.#stagedOf(vm)
@@ -138,7 +152,10 @@ export class StagedDisks {
     }
   }
 
-  /** These images are being fetched, and `stage` or `drop` follows. Images without a manifest here are left to a later call. */
+  /**
+   * Starts to write the bases of images that are still being fetched. A call of `stage` or `drop` must follow. An image
+   * whose manifest has not arrived is left to a later call.
+   */
   async foresee(vm: VmId, sources: DiskState): Promise<void> {
     const staged = this.#stagedOf(vm)
     await staged.inTurn(async () => {
@@ -165,7 +182,7 @@ export class StagedDisks {
     return staged
   }
 
-  /** Deletes what was written ahead, unless a disk uses it. Call it in the turn of the folder. */
+  /** Deletes the bases that were written ahead, unless a disk uses them. Call it within the folder's `inTurn`. */
   async #forgetForeseen({ foreseen }: Staged): Promise<void> {
     for (const image of foreseen) await this.#ports.deleteUnusedBase(image)
     foreseen.clear()
@@ -177,7 +194,7 @@ export class StagedDisks {
     staged.ended.abort(new GodwitError({ code: 'CANCELLED', what: `the disks of ${vm}` }))
     await staged.inTurn(async () => {})
     await this.#ports.inTurn(async () => {
-      // Another call may have dropped it, and a third one may have begun again.
+      // Meanwhile another call may have dropped these disks, and a third call may have staged new disks.
       if (this.#vms.get(vm) !== staged) return
       await rm(this.folder(vm), { recursive: true, force: true })
       this.#vms.delete(vm)
@@ -193,14 +210,14 @@ export class StagedDisks {
       const size = overlayBytes(bytes, manifest.bytes)
       const old = staged.disks[index]
       const known = old?.bytes === size ? old.content : undefined
-      // The earlier manifest may have been deleted.
+      // If the comparison fails because the earlier manifest was deleted, the disk is staged from scratch.
       let changed: readonly number[] | undefined =
         known && (await differenceOf(known, manifest, chunksIn(bytesMax, manifest)).catch(() => undefined))
       if (changed === undefined) {
         const near = await this.#nearest(manifest, bytesMax)
         const path = join(this.folder(vm), `disk${index}.qcow2`)
         changed = await this.#ports.inTurn(async () => {
-          // The last disk on that base may have been deleted meanwhile.
+          // The chosen base may be gone, if its last disk was deleted meanwhile.
           const isThere = near !== undefined && this.#ports.bases().includes(near.base)
           const base = isThere ? near.base : manifest.image
           staged.disks[index] = { path, base, bytes: size, content: undefined }
@@ -208,7 +225,8 @@ export class StagedDisks {
           if (old !== undefined && old.base !== base) await this.#ports.deleteUnusedBase(old.base)
           return isThere ? near.changed : []
         })
-        // On a host that is nearly full this takes minutes, for which other disks do not wait.
+        // The base is opened outside the folder's queue. That takes minutes on a nearly full host, and other disks must
+        // not wait.
         await this.#ports.openBase((staged.disks[index] as StagedDisk).base, vm)
       }
       const { signal } = staged.ended
@@ -219,12 +237,12 @@ export class StagedDisks {
     if (staged.foreseen.size > 0) await this.#ports.inTurn(() => this.#forgetForeseen(staged))
   }
 
-  /** The base in use from which the image differs least. */
+  /** Returns the base in use from which the image differs least, with the chunks that differ. */
   async #nearest(manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
     const candidates = [...new Set(this.#ports.bases())]
     if (candidates.includes(manifest.image)) return { base: manifest.image, changed: [] }
     const spare = await spareBytes(this.#ports.folder)
-    // Without room for another base, any difference that fits is better.
+    // If there is no space for another base, any difference that fits is accepted.
     const most =
       dataBytesOf(manifest) > spare
         ? spare / 2
@@ -232,7 +250,7 @@ export class StagedDisks {
     let best: Difference | undefined
     for (const base of candidates.slice(0, CANDIDATES_MAX)) {
       const limit = best === undefined ? chunksIn(most, manifest) : best.changed.length - 1
-      // An earlier version may have deleted the manifest of a base.
+      // A base without a manifest is skipped. An earlier release may have deleted the manifest.
       const changed = await manifestOf(base, this.#ports.stores)
         .then((known) => differenceOf(known, manifest, limit))
         .catch(() => undefined)

@@ -1,4 +1,7 @@
-/** Makes, changes and sets aside the disks of VMs in one folder. Call each in `inTurn` of that folder. */
+/**
+ * Creates, changes, archives and removes the disks of VMs in one folder. Call each function within that folder's
+ * `inTurn`.
+ */
 import { randomUUID } from 'node:crypto'
 import { mkdir, rename, rm } from 'node:fs/promises'
 import { type DiskState, imagesOf } from '../../../../../protocols/disk-state.ts'
@@ -22,7 +25,7 @@ export type Extras = { readonly variables: Uint8Array | undefined; readonly orig
 
 /** Changes the disks that the QEMU of a running guest has open (../../hot-plug.ts). */
 export type OpenDisks = {
-  /** Returns the size that it has afterwards. */
+  /** Grows a disk, and returns its resulting size. */
   grow(slot: number, bytes: number): Promise<number>
   replace(slot: number, overlay: string, base: string): Promise<void>
 }
@@ -36,7 +39,8 @@ export async function prepare(
   await here.id.check()
   const [folder, existing] = [here.pathOf('vms', vm), here.vms.get(vm)]
   await readyToOpen(vm, folder, existing ?? [])
-  // A restore is the way out for a folder whose disks.json is lost. Its files may still be of use.
+  // A restore must work for a VM whose disks.json is lost. The old folder is moved to `kept/`, because its files may
+  // still be useful.
   if (existing === undefined && extras.origin !== undefined && (await exists(folder))) {
     here.hasUnreadable = true
     await rename(folder, here.pathOf('kept', `${vm}.unread-${randomUUID()}`))
@@ -53,7 +57,8 @@ export async function prepare(
       await putVariables(partial, extras.variables)
       return createOverlays(here, partial, [], sources, extras.origin)
     })
-    // Other disks were made ready. They are deleted in another turn.
+    // Any staged disks have other content, so they are deleted. That is not awaited, because it needs the queue in
+    // which this call runs.
     void here.staged.drop(vm).catch(() => {})
   } else {
     await putVariables(folder, extras.variables)
@@ -73,7 +78,10 @@ export async function prepare(
   })
 }
 
-/** Makes a complete folder that of the VM's disks. @param renamed Is called in the same turn of the event loop as that. */
+/**
+ * Renames a complete folder so that it becomes the folder of the VM's disks.
+ * @param renamed Is called in the same turn of the event loop in which the disks are registered.
+ */
 export async function adopt(
   here: Inventory,
   vm: VmId,
@@ -105,7 +113,10 @@ async function inNewFolder(
   }
 }
 
-/** The record is written last. An overlay that it does not name was left by a crash, and is replaced. */
+/**
+ * Creates overlays for the `added` disks, then writes disks.json. An existing overlay that the record does not name was
+ * left by a crash, and is replaced.
+ */
 async function createOverlays(
   { stores }: Inventory,
   folder: string,
@@ -124,7 +135,10 @@ async function createOverlays(
   return disks
 }
 
-/** @param open Absent while the guest is off. */
+/**
+ * Grows, adds or replaces disks of a VM.
+ * @param open The operations on the running guest's QEMU. It is absent while the guest is off.
+ */
 export async function change(
   here: Inventory,
   vm: VmId,

@@ -1,6 +1,6 @@
 /**
- * What a running QEMU is told when the files of a disk change (../files/layers.ts). QEMU cannot rename a node, so the top one has a new name after
- * each freeze, and everyone finds it with `topOf`:
+ * Changes the block graph of a running QEMU when the files of a disk change (../files/layers.ts). QEMU cannot rename a
+ * node, so the top node has a new name after each freeze, and callers find it with `topOf`:
  *
  *   disk0 ─▶ base      ──freeze──▶      disk0-top1 ─▶ disk0 ─▶ base      ──relink──▶      disk0-top1 ─▶ disk0-under<…> ─▶ base
  *
@@ -15,10 +15,13 @@ import { accessToRead, accessToWrite, tryingRing } from '../files/file-access.ts
 import { backingNode, fileNode, overlayNode } from '../../layouts/parts.ts'
 import { IS_NOTED } from '../../pairing/noted-blocks.ts'
 
-/** A guest, a container or the daemon of a copy. `options`: of its top nodes, beyond the usual ones. */
+/**
+ * The process that writes a disk, for a guest, a container or a synchronous copy. `options` holds additional options
+ * for its top block nodes.
+ */
 export type Writer = Pick<RunningGuest, 'lend' | 'qmp'> & { readonly options?: object }
 
-/** Has QEMU write to the new top file, whose header names `frozen`. */
+/** Switches QEMU's writes to the new top overlay at `path`, whose header names `frozen` as its backing file. */
 export async function freeze(
   { lend, options, qmp }: Writer,
   slot: number,
@@ -44,8 +47,9 @@ export async function freeze(
 }
 
 /**
- * A standby needs its bitmaps, a move the changes since the image that it has sent, and a delta those since the previous point. The next
- * image needs none: the new overlay has only what was written since the frozen one.
+ * Returns the actions that carry dirty bitmaps over to the new top node. A standby needs its bitmaps, a move needs the
+ * changes since the image that it has sent, and a delta needs the changes since the previous point. The next image
+ * needs no bitmap, because the new overlay has only the writes since the freeze.
  */
 function carrying(
   { 'node-name': node, 'dirty-bitmaps': all }: DiskNode,
@@ -71,7 +75,10 @@ function carrying(
   }
 }
 
-/** Has QEMU open the files under the top overlay again, and close those that it had. @param frozen Undefined once it is merged. */
+/**
+ * Makes QEMU reopen the files under the top overlay, and close the previous backing files.
+ * @param frozen The path of the frozen overlay, or undefined once it is merged.
+ */
 export async function relink(
   { lend, options, qmp }: Writer,
   slot: number,
@@ -94,7 +101,8 @@ export async function relink(
   const open = (lentBase: string): Promise<unknown> => {
     const last = { path: base, lent: lentBase }
     if (frozen === undefined) return add([last])
-    // On a full disk the earlier top cannot store its bitmaps, and keeps its lock for writing until it is closed below.
+    // `force-share` is needed on a full disk. There the previous top node cannot store its bitmaps, and keeps its write
+    // lock until it is closed below.
     return lend(frozen, (lent) => add([{ path: frozen, lent }, last], { 'force-share': true }), 'to read')
   }
   await lend(base, open, 'to read')
@@ -103,14 +111,17 @@ export async function relink(
   await qmp.execute('blockdev-reopen', {
     options: [{ ...overlayNode(top, `${top}-file`), ...options, backing: under }],
   })
-  // An earlier top comes first, because it holds the others.
+  // Previous top nodes are deleted first, because they hold references to their backing nodes.
   for (const unused of [`^disk${slot}(-top\\d+)?$`, `^disk${slot}-(under\\w+|base)$`])
     for (const { 'node-name': name } of nodes)
       if (new RegExp(unused).test(name) && name !== top && name !== under)
         await qmp.execute('blockdev-del', { 'node-name': name })
 }
 
-/** Whether its files can be changed: it reads no base from a process, is no daemon of an earlier version, and can open its file again. */
+/**
+ * Returns whether the files of a writer's disk can be changed. The writer must not read the base from a socket, must
+ * not be a daemon of an earlier release, and must be able to reopen its top file by name.
+ */
 export async function isReady({ qmp }: Writer, slot: number): Promise<boolean> {
   const nodes = await nodesOf(qmp)
   const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)

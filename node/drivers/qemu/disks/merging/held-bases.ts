@@ -1,6 +1,7 @@
 /**
- * Has the chunk store hold the chunks of bases in place (storage/files/in-place/in-place.ts), so that their frames become garbage. The same
- * writes a base where there is no room for both: it goes through the store a segment at a time, and each is deleted once the base has it.
+ * Lets the chunk store read chunks in place from base files (storage/files/in-place/in-place.ts), so that its own
+ * copies (frames) become garbage. The same mechanism writes a base when there is no space for both the base and its
+ * frames. It goes through the store one segment at a time, and each segment is deleted once the base has its chunks.
  */
 import { open, rename, rm, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -31,15 +32,18 @@ import type { OnProgress } from '../../../common/work.ts'
 import type { ImagesByOwner, StoreAccess } from '../../../disks.ts'
 import { type MergeSizes, mergeSizesOf } from './policy.ts'
 
-/** Chunks that are looked up together, and synced together: 256 MiB. */
+/** The number of chunks that are looked up and synced together (256 MiB). */
 const BATCH_CHUNKS = 1_024
-/** Chunks that are written before the room is looked at again. */
+/** The most chunks that are written between two checks of the free space. */
 const GROUP_CHUNKS = 64
-/** A base whose damage no chunk could mend is checked again after this time, because the store may have fetched the chunk meanwhile. */
+/**
+ * A base that could not be repaired for lack of a chunk is checked again after this time, because the store may have
+ * fetched the chunk meanwhile.
+ */
 const DAMAGED_MS = 60_000
 /** Every base is checked again after this time, because a merge of another disk may have turned chunks that both had into frames. */
 const SOUND_MS = 24 * 3_600_000
-/** An overlay that a collection could not empty is tried again after this time. */
+/** The retry interval for an orphaned overlay that a garbage collection could not empty. */
 const ORPHANS_MS = 60_000
 
 export class HeldBases {
@@ -49,16 +53,22 @@ export class HeldBases {
   /** The workers of this folder's merges. If its file system hangs, no other work waits for them. */
   readonly workers = new PackPool()
   #access: StoreAccess | undefined
-  /** A host with pools sets this function, which tells the images that this folder's VMs and points need from those that others need. */
+  /**
+   * Splits the images in use into those that this folder's VMs and recovery points need, and those needed elsewhere.
+   * Only a host with pools sets this function.
+   */
   imagesByOwner: ((access: StoreAccess) => ImagesByOwner) | undefined
-  /** The orphans that were left by the last collection for which this folder asked, and when it asks again because of them. */
+  /**
+   * The orphaned files that remained after the last garbage collection that this folder requested, and the time of the
+   * next retry.
+   */
   #orphans = { numbers: new Set<number>(), dueMs: 0 }
-  /** By path, when each base is due again. */
+  /** The time at which each base is next due for a check, by path. */
   readonly #dueMs = new Map<string, number>()
   #damage = 0
   readonly #inTurn = turnsByKey<ImageId>()
 
-  /** @param folder For the store's links, on the file system of the disks. */
+  /** @param folder The folder for the chunk store's hard links, on the same file system as the disks. */
   constructor(folder: string, stores: HeldBases['stores'], sizes = mergeSizesOf()) {
     this.sizes = sizes
     this.folder = folder
@@ -74,7 +84,7 @@ export class HeldBases {
     return this.#access !== undefined && this.stores.chunks.mayLink()
   }
 
-  /** An encrypted store keeps its frames. */
+  /** Whether the store may read chunks in place from bases. An encrypted store does not, and keeps its frames. */
   get isInPlace(): boolean {
     return this.isOn && this.stores.chunks.segmentFiles.keys.writing === undefined
   }
@@ -97,13 +107,14 @@ export class HeldBases {
   }
 
   /**
-   * Gives back the room of files that no disk has any more. Whoever deletes such a file may crash before it has collected garbage, and a
-   * guest may keep the file open for a while.
+   * Reclaims the space of orphans, which are files that the store holds but no disk uses. They remain if the peer
+   * crashes between a deletion and its garbage collection, or while a guest keeps the file open.
    */
   async freeOrphans(ofAllFolders: readonly Orphan[]): Promise<void> {
     const orphans = ofAllFolders.filter(({ folder }) => folder === this.folder)
     const isDue = performance.now() >= this.#orphans.dueMs
-    // A base stays an orphan for as long as points need it. An overlay is always emptied.
+    // Only overlays are retried, because they can always be emptied. A base stays an orphan for as long as recovery
+    // points need it.
     const isOpen = ({ number, under }: Orphan): boolean =>
       !this.#orphans.numbers.has(number) || (isDue && under !== undefined)
     if (!orphans.some(isOpen)) return
@@ -124,7 +135,7 @@ export class HeldBases {
     this.#access?.discard(images)
   }
 
-  /** No base of this image is read back or mended meanwhile. */
+  /** Runs `work` while `hold` neither reads nor repairs a base of this image. */
   withoutHolding(image: ImageId, work: () => Promise<void>): Promise<void> {
     return this.#inTurn(image, work)
   }
@@ -142,14 +153,17 @@ export class HeldBases {
     return this.isInPlace && performance.now() >= (this.#dueMs.get(path) ?? 0)
   }
 
-  /** @param isBase Whether the file still has this image. */
+  /**
+   * Checks a base file if it is due, and lets the store read the image's chunks from that file.
+   * @param isBase Returns whether the file still has this image.
+   */
   hold(image: ImageId, path: string, isBase: () => boolean): Promise<void> {
     if (!this.isDue(path)) return Promise.resolve()
     return this.#inTurn(image, async () => {
-      // An earlier version may have deleted the manifest of a base.
+      // A base without a manifest is skipped. An earlier release may have deleted the manifest.
       if (!isBase() || !this.stores.manifests.has(image)) return
       const manifest = await manifestOf(image, this.stores)
-      // The frames of a small base cost little, and are served without being packed again.
+      // A small base keeps its frames. They take little space, and can be served without being compressed again.
       const isLarge = dataBytesOf(manifest) >= this.sizes.smallBaseBytes
       const { damaged, held } = isLarge
         ? await this.#holdAll(manifest, path, isBase)
@@ -179,10 +193,13 @@ export class HeldBases {
     return sum
   }
 
-  /** Writes a base out of the room that its chunks take in the store. @throws GodwitError DISK_FULL, at once if that is too little. */
+  /**
+   * Writes a base file while freeing the space that its chunks take in the store.
+   * @throws GodwitError DISK_FULL, before any write if the space that can be freed is too little.
+   */
   async convert(manifest: Manifest, partial: string, path: string, onProgress: OnProgress): Promise<void> {
     const folder = dirname(path)
-    // An attempt that a crash has ended leaves chunks twice.
+    // Garbage is collected first, because an attempt that crashed leaves duplicate chunks.
     await this.freeSpace()
     const { groups, freedBytes } = await this.#groupsOf(manifest, folder)
     const dataBytes = dataBytesOf(manifest)
@@ -200,7 +217,7 @@ export class HeldBases {
       let doneBytes = 0
       for (const indexes of inBatches(groups.flat(), batchChunks)) {
         const bytes = indexes.length * manifest.chunkBytes
-        // Guests keep half of what is spare.
+        // Garbage is collected whenever half of the spare space is used, so that guests keep the other half.
         if ((await spareBytes(folder)) < collectBelow) {
           await this.freeSpace()
           collectBelow = Math.max(0, await spareBytes(folder)) / 2
@@ -221,7 +238,10 @@ export class HeldBases {
     await this.freeSpace()
   }
 
-  /** The chunks of an image by the segment that has them, and about what the store gives back on the file system of `folder`. */
+  /**
+   * Groups an image's chunks by the segment that stores them, and estimates how much space the store will free on the
+   * file system of `folder`.
+   */
   async #groupsOf(manifest: Manifest, folder: string): Promise<{ groups: number[][]; freedBytes: number }> {
     const { chunks } = this.stores
     const isBeside = (await stat(chunks.segmentFiles.home)).dev === (await stat(folder)).dev
@@ -248,7 +268,7 @@ function* inBatches(indexes: readonly number[], count: number): Generator<number
   for (let at = 0; at < indexes.length; at += count) yield indexes.slice(at, at + count)
 }
 
-/** The indexes of the chunks with content. */
+/** Yields the indexes of an image's non-zero chunks in batches. */
 async function* batchesOf(manifest: Manifest): AsyncGenerator<number[]> {
   const count = chunkCount(manifest)
   for (let index = nextContent(manifest, 0); index < count;) {
