@@ -14,7 +14,7 @@ export function* loadFeature(context: Context, row: FeatureRow): Routine<Feature
   const { FEATURE } = yield* waitFor<{ FEATURE: Feature<Context> }>((done) =>
     context.ports.load(row.load, done),
   )
-  // Several requests may have waited for it.
+  // Several requests may have loaded the feature at the same time, and its loops must be added only once.
   if (!loaded.has(row)) context.loops.add(FEATURE.loops ?? [])
   loaded.set(row, FEATURE)
   return FEATURE

@@ -1,4 +1,4 @@
-/** At a site's leader: drops the record of a fleet that the mesh has deleted, once its VMs are gone. */
+/** Drops the site's record of a fleet that the mesh has deleted, once the fleet's VMs are gone. Runs at a site's leader. */
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
@@ -15,7 +15,7 @@ export const DELETED_FLEETS: Loop<Context> = {
   due: (context) => findDeleted(context) !== undefined,
   delayMs: 1_000,
   *run(context) {
-    // A copy of the mesh's log that is behind lacks new fleets too.
+    // This peer catches up first, because a new fleet would look deleted in a stale copy of the mesh's log.
     yield* catchUp(context, 'mesh')
     const fleet = findDeleted(context)
     if (fleet === undefined) return
@@ -24,7 +24,10 @@ export const DELETED_FLEETS: Loop<Context> = {
   },
 }
 
-/** A site with signers keeps its records until it needs the room: they bar old signed revisions, and a deletion has no signature. */
+/**
+ * Finds a deleted fleet whose record can be dropped. A site with signers keeps its records until it has `FLEETS_MAX` of
+ * them, because they prevent the replay of old signed revisions, and a deletion is not signed.
+ */
 function findDeleted({ agreement: { mesh, site }, config }: Context): SiteFleet | undefined {
   const all = Object.values(site.state.fleets ?? {})
   if (config.signers?.length && all.length < FLEETS_MAX) return undefined

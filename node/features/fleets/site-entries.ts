@@ -1,4 +1,4 @@
-/** At a site's leader: puts what was decided for a fleet into the site's log, and into the journal. */
+/** Commits the decisions about a fleet to the site's log, and records them in the journal. Runs at a site's leader. */
 import type { Routine } from '../../base/routine.ts'
 import type { SiteFleet } from '../../state/site-fleets.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
@@ -6,7 +6,7 @@ import { proposeSpec } from '../vms/changes.ts'
 import type { Entry } from './rules/members.ts'
 import type { Context } from './context.ts'
 
-/** STALE if the fleet or the VM has changed since `fleet` was read. */
+/** Commits one entry. Fails with STALE if the fleet or the VM has changed since `fleet` was read. */
 export function* commitEntry(context: Context, fleet: SiteFleet, { dropped = [], ...entry }: Entry): Routine {
   const { agreement, observation, ports } = context
   const command = { kind: 'fleet-entry', name: fleet.name, version: fleet.version, ...entry } as const
@@ -32,6 +32,6 @@ export function* commitEntry(context: Context, fleet: SiteFleet, { dropped = [],
 
 function shown(key: string, value: unknown): string {
   if (value === null) return 'absent'
-  // A check may hold a password, and viewers read events.
+  // Health checks are not shown, because a check may contain a password and viewers can read events.
   return key === 'health' ? 'set' : JSON.stringify(value).slice(0, 300)
 }

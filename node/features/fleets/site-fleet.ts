@@ -1,4 +1,7 @@
-/** At a site's leader: performs the steps of one fleet (node/features/fleets/rules/site-steps.ts). A new leader rebuilds what this one keeps in memory. */
+/**
+ * Performs the steps of one fleet (node/features/fleets/rules/site-steps.ts) at a site's leader. A new leader rebuilds
+ * all in-memory state.
+ */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { FLEETS, TRANSITIONS } from '../../../protocols/features.ts'
@@ -36,22 +39,28 @@ import { Trials } from './site-trials.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context } from './context.ts'
 
-/** Entries come in batches. */
+/** The delay before a pass of the loop, because log entries arrive in batches. */
 const SETTLE_MS = 50
-/** While hours, load or a shutdown matter, which change without an entry. */
+/**
+ * The polling interval while the fleet depends on the time of day, on load or on a shutdown, which all change without a
+ * log entry.
+ */
 const TIME_MS = 5_000
-/** Between two checks of a VM, by its phase. */
+/** The pause between two checks of a VM, keyed by the member's phase. */
 const CHECK_MS: Readonly<Record<string, number>> = {
   checking: 1_000,
   returning: 1_000,
   baking: 3_000,
   stuck: 30_000,
 }
-/** Before a shutdown the mesh hears that the site has begun: the VM may be its router. */
+/**
+ * The time that the site gets to tell the mesh that its update has begun. The VM is shut down only afterwards, because
+ * it may be the site's router.
+ */
 const ANNOUNCE_MS = 3_000
-/** A recovery point that is older is made again. */
+/** The age at which the recovery point for an update is made again. */
 const POINT_MS = 600_000
-/** What the leader remembers of a fleet of VMs. */
+/** The leader's in-memory state for a fleet of VMs. */
 type Memory = Leader & {
   readonly trials: Trials
   point?: { readonly of: string; readonly disks: DiskState; readonly atMs: number } | undefined
@@ -59,7 +68,10 @@ type Memory = Leader & {
 
 const memories = memory(() => new Map<string, Memory>())
 
-/** A pass never waits: it spawns the steps, which thus begin in the state from which they follow. */
+/**
+ * The loop that drives the site's fleets. A pass never waits but spawns its steps, so each step begins in the state for
+ * which it was planned.
+ */
 export const FLEET_STEPS: Loop<Context> = {
   name: STEPS_LOOP,
   on: 'site-leader',
@@ -94,7 +106,7 @@ function* look(own: Memory): Routine<Rest> {
   if (fleet.version === 0 && refused === undefined) return { restMs: Infinity, failure: unread }
   own.trials.noteStops(all)
   if (target?.count.cpu !== undefined) own.trials.measure(all, fleet.head.count)
-  // A site that cannot read the offer goes on with its target.
+  // A site that cannot read the offered revision continues with its current target.
   const isOutdated = isKnown
     ? offer !== undefined && !own.chores.get('target')?.failure
     : unread === undefined

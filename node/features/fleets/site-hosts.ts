@@ -1,4 +1,7 @@
-/** At a site's leader: asks the hosts of the site how far they are with the fleet of hosts, and gives the orders of rules/host-steps.ts. */
+/**
+ * Polls the site's hosts for their progress in a fleet of hosts, and sends them the orders that rules/host-steps.ts
+ * decides. Runs at a site's leader.
+ */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -24,7 +27,7 @@ import {
   STEPS_LOOP,
 } from './site-leader.ts'
 
-/** Between two rounds of questions, by the state of the site. They stay inside the site. */
+/** The pause between two polls of the hosts, keyed by the site's state. The polls cause no traffic outside the site. */
 const PAUSE_MS: Readonly<Record<string, number>> = {
   fetching: 2_000,
   updating: 2_000,
@@ -41,7 +44,7 @@ export function* leadHosts(own: Leader, listed: MeshFleet): Routine<Rest> {
   const { refused, target: offered } = (isKnown && own.offer) || {}
   const failure = own.chores.get('offer')?.failure
   if (target !== undefined) {
-    // A change of these ends the pause.
+    // A change to any of these values gives the task a new key, which ends the pause between polls.
     const key = JSON.stringify([
       target.file,
       target.isProven,
@@ -90,14 +93,14 @@ function* visitHosts(own: Leader, listed: MeshFleet, isOutdated: boolean): Routi
       }
     },
   )
-  // The leader goes last, so that the site has one election.
+  // The leader is upgraded last, so that the site needs only one election.
   hosts.sort((a, b) => Number(a.peer === config.identity.peer) - Number(b.peer === config.identity.peer))
   const facts = { head, wanted: revision, deadlineMs: terms.deadlineMs ?? 0 }
   let step = hostStepOf({ ...facts, whyNotNow: isOutdated ? '' : whyNotNow(own, listed, head, terms) }, hosts)
   const confirmed = step.order?.kind === 'begin' && revision !== 0 && (yield* attempt(confirm(own)))
   if (confirmed && !confirmed.ok)
     step = hostStepOf({ ...facts, whyNotNow: describeFailure(confirmed.failure) }, hosts)
-  // The confirmation may have brought a withdrawal or a pause.
+  // Catching up with the mesh may have revealed a withdrawal or a pause, which makes this step stale.
   const now = agreement.mesh.state.fleets?.[name]
   if (now?.steps !== listed.steps || fleetAt(agreement.site.state, name).version !== fleet.version) return
   own.hosts = { report: reportOf(own, hosts, step), silentSinceMs }
@@ -141,7 +144,7 @@ function reportOf(
   const { report, target } = fleetAt(site, name).head
   const revisions = hosts.flatMap(({ progress }) => progress?.revision ?? [])
   const revision = revisions.length > 0 ? Math.min(...revisions) : (report?.revision ?? 0)
-  // Of a silent host, the last report is all that is known.
+  // For a host that does not answer, the value from the site's last report is used.
   const isUnkept =
     hosts.length > 0 ? hosts.some(({ progress }) => (progress ?? report)?.isUnkept) : report?.isUnkept
   return {

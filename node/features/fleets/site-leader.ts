@@ -1,4 +1,7 @@
-/** At a site's leader, for a fleet of either kind: takes the target from the mesh, runs work beside the loop, and reports. */
+/**
+ * Holds the work of a site's leader that fleets of VMs and fleets of hosts share: taking the target revision from the
+ * mesh, running background tasks, and publishing reports.
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { FleetReport } from '../../../protocols/fleets.ts'
@@ -16,33 +19,39 @@ import type { Context } from './context.ts'
 
 export const STEPS_LOOP = 'fleet-steps'
 
-/** After failures in a row: room, quota or a link may take days to come. */
+/** The first and the longest backoff after consecutive failures. Capacity, quota or a link may be missing for days. */
 const RETRY_MS = [1_000, 30_000] as const
 /** A site may begin a candidate for this long after the mesh's leader has confirmed it. */
 const CONFIRMED_MS = 10_000
-/** Each report goes to every peer, so a state that passes sooner is left out. */
+/** The time for which a state must last before it is reported, because each report goes to every peer. */
 const REPORT_MS = 300
 
-/** Work that is in progress or pauses, under its name. `failure` is set once it has failed several times in a row. */
+/**
+ * A named background task. `isBusy` is true while it runs and during the pause after it. `failure` is set once the task
+ * has failed several times in a row.
+ */
 type Chore = { isBusy: boolean; failures: number; failure?: Failure | undefined }
 
-/** What the leader remembers of one fleet. A new leader rebuilds it. */
+/** The leader's in-memory state for one fleet. A new leader rebuilds it. */
 export type Leader = {
   readonly context: Context
   readonly name: string
   readonly chores: Map<string, Chore>
-  /** Hosts, each with images that it has. */
+  /** The completed downloads. Each key names a host and the images that it has fetched. */
   readonly fetched: Set<string>
-  /** `of`: the state of the mesh and the target from which it follows. */
+  /** The cached offer of the mesh. `of` is the cache key, made of the mesh's record of the fleet and the site's target. */
   offer?: Offer & { readonly of: string }
   confirmedMs?: number
   report?: { readonly report: FleetReport; readonly sinceMs: number }
   zone?: { readonly name: string; readonly time: ReturnType<typeof wallTimeIn> }
-  /** Of a fleet of hosts: their last report, and since when each is silent. */
+  /** In a fleet of hosts, the report from the last poll, and the time since which each silent host has not answered. */
   hosts?: { readonly report: FleetReport; readonly silentSinceMs: ReadonlyMap<string, number> }
 }
 
-/** @returns Whether `own.offer` is that of the present state. */
+/**
+ * Starts to load the mesh's offer, or to commit the offered revision as the site's target.
+ * @returns Whether `own.offer` is up to date.
+ */
 export function* followMesh(own: Leader, listed: MeshFleet, fleet: SiteFleet): Routine<boolean> {
   const { head } = fleet
   const of = JSON.stringify([listed, head.target?.file, head.target?.isProven])
@@ -61,7 +70,7 @@ function* loadOffer(own: Leader, listed: MeshFleet, head: Head, of: string): Rou
 
 function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['target']>): Routine {
   const { head } = fleet
-  // A site that catches up with the log passes through revisions that are long over.
+  // A new target is confirmed first, because a site that replays the mesh's log passes through obsolete revisions.
   if (target.file !== head.target?.file && !isConfirmed(own)) return yield* confirm(own)
   own.fetched.clear()
   for (const chore of own.chores.values()) Object.assign(chore, { failures: 0, failure: undefined })
@@ -69,11 +78,14 @@ function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['
   yield* commitEntry(own.context, fleet, { head: { ...head, target, floor } })
 }
 
-/** Whether a candidate that is the site's target may not begin. */
+/**
+ * Returns whether the site must not begin its target, because the rollout is paused or the target is not the mesh's
+ * candidate any more.
+ */
 export const isPaused = (listed: MeshFleet | undefined, { target }: Head): boolean =>
   listed === undefined || listed.isPaused || candidateOf(listed)?.file.image !== target?.file
 
-/** Without a zone, in that of this host. */
+/** Returns the current time in the named time zone, by default in the time zone of this host. */
 export function localTime(own: Leader, name = ''): WallTime {
   const { config, ports } = own.context
   if (name !== own.zone?.name)
@@ -95,7 +107,10 @@ export function* confirm(own: Leader): Routine {
   own.confirmedMs = own.context.ports.clock.nowMs()
 }
 
-/** @returns The time until it has to be called again. */
+/**
+ * Commits a changed report once it has been stable for `REPORT_MS`.
+ * @returns The time after which the caller must call again.
+ */
 export function* publishReport(
   own: Leader,
   fleet: SiteFleet,
@@ -103,7 +118,7 @@ export function* publishReport(
 ): Routine<number> {
   const report = { ...rest, ...(why && { why: why.slice(0, 300) }) }
   const nowMs = own.context.ports.clock.nowMs()
-  // The same obstacle may have other numbers at each attempt.
+  // Numbers in `why` are ignored, because the same problem may show different numbers at each attempt.
   const gist = (each: FleetReport | undefined): unknown => ({
     ...each,
     why: each?.why?.replaceAll(/[\d.]+/g, ''),
@@ -115,7 +130,7 @@ export function* publishReport(
   return Infinity
 }
 
-/** Does nothing while work of that name is in progress or pauses. */
+/** Starts a background task, unless a task with the same key is running or is in the pause after its run. */
 export function* startChore(own: Leader, key: string, work: Routine, pauseMs = 0): Routine {
   const chore = own.chores.get(key) ?? { isBusy: false, failures: 0 }
   if (chore.isBusy) return
@@ -125,10 +140,10 @@ export function* startChore(own: Leader, key: string, work: Routine, pauseMs = 0
 
 function* runChore({ loops }: Context, chore: Chore, work: Routine, pauseMs: number): Routine {
   const outcome = yield* attemptIsolated(work)
-  // Another entry was first.
+  // STALE is not a failure. It only means that another entry was committed first.
   const failure = outcome.ok || outcome.failure.code === 'STALE' ? undefined : outcome.failure
   chore.failures = failure ? chore.failures + 1 : 0
-  // One failure is often only a restart or an election.
+  // Only repeated failures are reported, because a single failure is often just a restart or an election.
   chore.failure = chore.failures > 2 ? failure : undefined
   loops.wake(STEPS_LOOP)
   yield* sleep(failure ? backoffMs(...RETRY_MS, chore.failures - 1) : pauseMs)

@@ -1,4 +1,7 @@
-/** At a site's leader: reads what the mesh offers the site of a fleet (node/features/fleets/rules/offer.ts). */
+/**
+ * Reads the revision of a fleet that the mesh offers to this site (node/features/fleets/rules/offer.ts). Runs at a
+ * site's leader.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -11,11 +14,11 @@ import type { Terms } from './rules/revision.ts'
 import type { Context } from './context.ts'
 
 export type Offer = {
-  /** Absent: the site keeps its target. */
+  /** The site's new target, which is absent if the site keeps its current target. */
   readonly target?: Head['target']
-  /** Why the site cannot take a revision. */
+  /** A revision that the site cannot accept, with the reason. */
   readonly refused?: { readonly revision: number; readonly failure: Failure }
-  /** Of a candidate, whether its wave is open or not. */
+  /** The candidate revision and its images, which are prefetched whether or not the site's wave is open. */
   readonly next?: { readonly listed: ListedRevision; readonly images: Terms['images'] }
 }
 
@@ -41,10 +44,13 @@ function* readTarget(context: Context, listed: ListedRevision, head: Head): Rout
   return { target: { ...head.target, revision, file, isProven, isPruned: text === undefined, ...text } }
 }
 
-/** A site that is pruned has no terms. */
+/** This site's wave and rendered settings in a revision. A pruned site has no settings. */
 type Row = { readonly wave: number | undefined; readonly terms: Outcome<Pick<Terms, 'images'> | undefined> }
 
-/** Fails while the revision cannot be fetched. Undefined if it does not name this site. */
+/**
+ * Reads this site's row of a revision, or returns `undefined` if the revision does not name this site. Fails while the
+ * revision cannot be fetched.
+ */
 function* readRow(context: Context, listed: ListedRevision): Routine<Row | undefined> {
   const { siteName } = context.config.identity
   const { revision } = yield* revisionsOf(context).load(listed)

@@ -1,4 +1,4 @@
-/** `fleet show`, and the orders for one site. They need that site alone. */
+/** Handles `fleet show` and the operator's orders for one site. Only that site has to be reachable. */
 import { newUlid } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -15,11 +15,14 @@ import { commitEntry } from './site-entries.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** One for each VM, and as many that lose against the leader's own. */
+/**
+ * The most log entries that one order proposes: one for each VM, and as many again for proposals that lose a race
+ * against the leader's own entries.
+ */
 const ENTRIES_MAX = 2 * FLEET_COUNT_MAX + 2
-/** The answer waits so long for the report that follows from the order. */
+/** The longest time that the answer to an order waits for the resulting report. */
 const REPORT_MS = 1_000
-/** For all entries of an order. */
+/** The timeout for all log entries of one order together. */
 const ORDER_MS = 20_000
 
 export const FLEET_ORDERS = {
@@ -36,7 +39,7 @@ export const FLEET_ORDERS = {
     if (fleetNamed(agreement.mesh.state, name)?.isOfHosts && order !== 'hold' && order !== 'resume')
       refuse({ code: 'USAGE', why: `${name} is a fleet of hosts, which a site can only hold and resume` })
     const now = (): SiteFleet => fleetAt(agreement.site.state, name)
-    // A site may hold a fleet whose first wave has not reached it.
+    // `hold` is allowed even before the fleet's first rollout has reached the site.
     const before = order === 'hold' && fleetNamed(agreement.mesh.state, name) ? now() : find(context, name)
     yield* carryOut(context, call.params)
     if (order === 'adopt' && !dryRun && placedIn(agreement.site.state, now()).length === 0)

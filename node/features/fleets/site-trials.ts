@@ -1,6 +1,6 @@
 /**
- * At a site's leader: what it has seen of the VMs of one fleet, their checks and their load. A new leader takes the time of failed checks
- * from the log. It begins a bake again, because it cannot know that the checks have held meanwhile.
+ * Tracks the check results and the load of one fleet's VMs at a site's leader. A new leader reads from the log how long
+ * checks have failed. It restarts the bake time, because it cannot know whether the checks kept passing meanwhile.
  */
 import type { VmId } from '../../../protocols/ids.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -16,20 +16,23 @@ import type { Trial } from './rules/site-steps.ts'
 import type { Placed } from '../../state/fleet-vms.ts'
 import type { Context } from './context.ts'
 
-/** The check that the site reaches the mesh's leader. It ends with the first pass: a cut after that is no fault of the revision. */
+/**
+ * The name of the check that the site reaches the mesh's leader. The check is dropped after its first pass, because a
+ * later outage is not the revision's fault.
+ */
 const MESH = 'mesh'
-/** Between two answers. More is time in which the VM was not asked. */
+/** The most time that is counted between two check results. A longer gap is time in which the VM was not checked. */
 const GAP_MS_MAX = 30_000
 
 const ON: readonly string[] = ['starting', 'running', 'paused', 'asleep', 'stopping']
 
 export class Trials {
-  /** For `countOf`. */
+  /** The recent total CPU loads of the fleet's VMs, from which `countOf` decides how many VMs run. */
   loads: number[] = []
-  /** Since when guests that the fleet has stopped are not seen to be off. */
+  /** The guests that the fleet has stopped but that are still on, each with the time at which this was first seen. */
   lingering = new Map<VmId, number>()
   readonly #context: Context
-  /** By the index of the member. `atMs`: of the last answer, if that said something. */
+  /** The check results, keyed by member index. `atMs` is the time of the last answer, if that answer had a result. */
   readonly #trials = new Map<number, Trial & { readonly key: string; readonly atMs: number | undefined }>()
   #cpu = { count: 0, atMs: -Infinity, used: new Map<VmId, { seconds: number; atMs: number }>() }
 
@@ -84,7 +87,10 @@ export class Trials {
     this.lingering = new Map(late.map(({ vm }) => [vm.id, this.lingering.get(vm.id) ?? ports.clock.nowMs()]))
   }
 
-  /** From the samples of their hosts. A minute in which one of them was started or not seen counts for nothing. */
+  /**
+   * Adds a value to `loads`, computed from the samples of the VMs' hosts. A minute in which a VM was started or had no
+   * sample is not counted, and clears `loads`.
+   */
   measure(all: readonly Placed[], count: number): void {
     const { observation, ports } = this.#context
     const [before, nowMs] = [this.#cpu, ports.clock.nowMs()]
@@ -106,7 +112,10 @@ export class Trials {
     this.loads = Number.isNaN(load) ? [] : [...this.loads, load].slice(-LOADS_KEPT)
   }
 
-  /** What was seen of other disks does not count. */
+  /**
+   * Returns the key under which check results stay valid. It includes the VM's origin, so that results from other disks
+   * do not count.
+   */
   #keyOf({ has, phase, vm }: Member): string {
     const origin = this.#context.agreement.site.state.vms[vm]?.origin?.id
     return `${vm} ${origin} ${phase} ${has.revision} ${has.digest}`

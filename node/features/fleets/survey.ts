@@ -1,4 +1,4 @@
-/** What this peer knows of a fleet's sites, from its revisions and their digests. It asks no other peer. */
+/** Collects the state of a fleet's sites from the fleet's revisions and the sites' digests, without asking other peers. */
 import type { FleetReport } from '../../../protocols/fleets.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
@@ -18,7 +18,7 @@ type Heard = Pick<JudgedSite, 'contact' | 'isUnheard'> & { readonly report: Flee
 
 export type SurveyedSite = JudgedSite & Heard & { readonly row: 'listed' | 'pruned' | 'removed' | undefined }
 
-/** `verdict`: absent without a candidate. */
+/** The state of a fleet's sites. `verdict` is absent if the fleet has no candidate revision. */
 export type Survey = {
   readonly sites: readonly SurveyedSite[]
   readonly isComplete: boolean
@@ -29,11 +29,14 @@ export type Survey = {
 export const findFleet = ({ agreement }: Context, name: string): MeshFleet =>
   fleetNamed(agreement.mesh.state, name) ?? refuse({ code: 'NOT_FOUND', what: 'fleet', name })
 
-/** The revision whose table counts. */
+/** Returns the revision whose table of sites applies. */
 export const leadingOf = (fleet: MeshFleet): ListedRevision | undefined =>
   candidateOf(fleet) ?? stableOf(fleet) ?? fleet.revisions.at(-1)
 
-/** While the revision is not here, it has only the sites that report the fleet. */
+/**
+ * Returns the state of a fleet's sites. Until this peer has fetched the revision, the result has only the sites that
+ * report the fleet.
+ */
 export function survey(context: Context, fleet: MeshFleet): Survey {
   const [listed, candidate] = [leadingOf(fleet), candidateOf(fleet)]
   const revision = listed && revisionsOf(context).peek(listed)
@@ -64,7 +67,7 @@ export function survey(context: Context, fleet: MeshFleet): Survey {
   }
 }
 
-/** Of all sites of the mesh, by name. */
+/** Returns the reachability and the fleet report of every site of the mesh, keyed by site name. */
 export function heardOf(
   { agreement: { mesh }, budgets, config, observation }: Context,
   fleet: string,
@@ -75,7 +78,8 @@ export function heardOf(
   const hear = (site: string): Heard => {
     const [peers, digest] = [admittedOf(mesh.state.peers, site), observation.digest(site)?.digest]
     const report = digest?.fleets?.find(({ name }) => name === fleet)
-    // A peer that has just started has heard of no site yet. It must not take them for cut off, and end a wave without them.
+    // A peer counts as answering until it is known to be gone. Otherwise this peer, right after its start, would treat
+    // all sites as cut off and end a wave without them.
     const answers = peers.some(
       ({ peer }) =>
         peer === config.identity.peer || (liveness.goneMs(peer) === undefined && !liveness.isAsleep(peer)),
@@ -85,7 +89,7 @@ export function heardOf(
       return { contact: 'cut-off', report, isUnheard: digest === undefined }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
-    // Its log takes no report either.
+    // A full disk is read from the digest, because such a site cannot commit a report to its log either.
     if (
       needsImages &&
       digest?.hosts?.some(

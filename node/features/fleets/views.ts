@@ -1,4 +1,4 @@
-/** Fleets and their sites as commands, problems, metrics and the page show them. */
+/** Builds the views of fleets and their sites for commands, problems, metrics and the status page. */
 import { listed } from '../../base/text.ts'
 import type { MetricValues } from '../../observation/metrics.ts'
 import { countBy } from '../../observation/vm-facts.ts'
@@ -114,7 +114,8 @@ function showSite(
   const reported = isAboutAnother && !lasts ? 'pending' : report?.state
   const state = row === 'removed' || (row === 'pruned' && !report) ? row : (reported ?? 'pending')
   const seen = observation.digest(siteNamed(agreement.mesh.state, name)?.id ?? '')
-  // A site that is cut off runs on as last reported. The digest of this peer looks stale, because no peer probes itself.
+  // A site that is cut off is assumed to keep running as last reported. This peer's own digest is exempt too: it looks
+  // stale only because no peer probes itself.
   const isReporterGone = seen?.stale && contact !== 'cut-off' && seen.digest.author !== config.identity.peer
   const down = seen?.digest.fleetsDown?.find((each) => each.name === fleet.name)?.vms ?? 0
   return {

@@ -5,10 +5,10 @@
  *          ──it has no votes──▶ other hosts take its sole copies (hand-over.ts)
  *          ──peer-remove──▶ removed: other peers refuse its connections once they have applied the entry
  *
- * A removal checks for VMs again after the drain, because one may have been on its way to the peer before.
+ * A removal checks for VMs again after the drain, because a VM may already have been moving to the peer.
  *
- * `--force` skips what a dead peer cannot do: its votes are replaced afterwards, and its VMs are listed as orphans. A removed peer keeps its
- * grants and disks (design.md, section 3), and may join again with a new token.
+ * `--force` skips what a dead peer cannot do: its votes are replaced afterwards, and its VMs are listed as orphans. A
+ * removed peer keeps its grants and disks (design.md, section 3), and may join again with a new token.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import {
@@ -43,10 +43,10 @@ import { lacksRole } from '../../toolkit/own-rights.ts'
 import { showTheft } from './stolen.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
+/** The timeout for new voters to catch up, maybe from a snapshot over a slow link, and to be promoted. */
 const HAND_OFF_MS = 60_000
 const POLL_MS = 200
-/** One request waits this long for a hand-over, and the command repeats it. */
+/** The time that one request waits for the hand-over of sole copies. The command then repeats the request. */
 const COPIES_MS = 20_000
 
 export const DRAIN_AND_REMOVE = {
@@ -54,7 +54,7 @@ export const DRAIN_AND_REMOVE = {
 
   *'peer.drain'(context, { params: { name, undo, dryRun, handOver, moveTo } }) {
     const peer = yield* findCurrentPeer(context, name)
-    // Checked before the drain, so that a wrong name changes nothing.
+    // The destination is checked before the drain, so that a wrong name changes nothing.
     if (moveTo !== undefined && must(findTarget(context, moveTo)).host === peer.id)
       refuse({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.name}` })
     if (dryRun) return yield* showHeld(context, peer)
@@ -84,7 +84,8 @@ export const DRAIN_AND_REMOVE = {
     const stored = yield* listSoleCopies(context, peer)
     if (!force) return removalView(context, peer, listed, stored)
     const sole = yield* findGroups(context, peer, 'sole')
-    // A host that has joined the site since it lost its leader does not know its voters.
+    // A leaderless site is always listed, because a host that joined after the site lost its leader does not know the
+    // site's voters.
     const unled = listed.site === 'leaderless' && hasNeighbours(context, peer) ? [`site/${peer.site}`] : []
     const view = removalView(context, peer, listed, stored)
     const stolen = stolenMs !== undefined && { stolen: showTheft(context, peer.id, stolenMs) }
@@ -92,7 +93,7 @@ export const DRAIN_AND_REMOVE = {
     return { ...view, leaderless: [...new Set([...sole, ...unled])], ...stolen }
   },
 
-  /** Between peers: the votes of a peer, which only its site knows. */
+  /** Tells another peer in which groups a peer votes. Only the peers of a site know that site's voters. */
   'peer.votes': (context, { params }) => votesOf(context, params.name),
 } satisfies Handlers
 
@@ -107,7 +108,10 @@ function checkTheft(context: Context, { id, name }: FoundPeer): void {
     refuse({ code: 'USAGE', why: `${name} is this peer`, next: 'the same command on a host that you trust' })
 }
 
-/** A command asks this several times a second while VMs and volumes leave, so the stores are searched only after that. */
+/**
+ * Returns the VMs, volumes and sole copies that a peer still holds. A command polls this several times a second while
+ * VMs and volumes leave, so the search for sole copies runs only after they have left.
+ */
 function* showHeld(context: Context, peer: FoundPeer): Routine<Answer<'peer.drain'>> {
   const { vms, volumes } = yield* findListed(context, peer)
   const copies = vms.length + volumes.length > 0 ? undefined : yield* listSoleCopies(context, peer)
@@ -115,7 +119,7 @@ function* showHeld(context: Context, peer: FoundPeer): Routine<Answer<'peer.drai
   return { ...viewOf(context, peer), ...held }
 }
 
-/** Returns undefined if the peer cannot tell. */
+/** Returns the names of the data that only the given peer stores, or `undefined` if that peer cannot tell. */
 function* listSoleCopies(context: Context, { id }: FoundPeer): Routine<string[] | undefined> {
   const stored = yield* attempt(findStored(context, id, {}))
   return stored.ok ? stored.value?.copies : undefined
@@ -139,7 +143,10 @@ function votesHeld(context: Context, { id }: FoundPeer, groups: string[], why: s
   return { code: 'VOTES_HELD', peer: uniqueNameOf(context, id), groups, why }
 }
 
-/** Whether no peer can say that the other peers of a site have taken over the votes of this one. */
+/**
+ * Returns whether the peer shares a remote site with other peers, and no peer of that site is connected. The hand-over
+ * of its votes then cannot be confirmed.
+ */
 const isSiteSilent = (context: Context, peer: FoundPeer): boolean =>
   peer.siteId !== context.config.identity.site &&
   hasNeighbours(context, peer) &&
@@ -148,7 +155,10 @@ const isSiteSilent = (context: Context, peer: FoundPeer): boolean =>
 const hasNeighbours = ({ agreement }: Context, { siteId }: FoundPeer): boolean =>
   peersOfSite(agreement.mesh.state, siteId).length > 1
 
-/** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
+/**
+ * Returns the groups in which a peer votes, as far as connected peers know. Groups in which no other peer could vote
+ * are left out.
+ */
 function* findVotes(context: Context, peer: FoundPeer): Routine<string[]> {
   const { state } = context.agreement.mesh
   const hasOthers = Object.keys(state.peers).some((other) => other !== peer.id && isTrusted(state, other))
@@ -157,8 +167,8 @@ function* findVotes(context: Context, peer: FoundPeer): Routine<string[]> {
 }
 
 /**
- * As far as connected peers know, the groups in which a peer `votes`, or those that lose their majority without it (`sole`). The group of
- * a site counts only if the site has other peers.
+ * Returns the groups in which a peer votes (`votes`), or the groups that lose their majority without it (`sole`), as
+ * far as connected peers know. A site's group counts only if the site has other peers.
  */
 function* findGroups(context: Context, peer: FoundPeer, which: 'votes' | 'sole'): Routine<string[]> {
   const groups = [...votesOf(context, peer.id)[which]]
@@ -180,7 +190,7 @@ const viewOf = (context: Context, { id, name }: FoundPeer): PeerView =>
     ? refuse({ code: 'NOT_FOUND', what: 'peer', name })
     : showPeer(context, id)
 
-/** Ends once other peers have taken over the votes. */
+/** Drains a peer, and waits until other peers have taken over its votes. */
 function* drain(context: Context, peer: FoundPeer): Routine<PeerView> {
   const { clock } = context.ports
   yield* proposeMesh(context, { kind: 'peer-drain', peer: peer.id, draining: true })
@@ -196,12 +206,15 @@ function* drain(context: Context, peer: FoundPeer): Routine<PeerView> {
 
 function* undoDrain(context: Context, peer: FoundPeer): Routine<PeerView> {
   yield* proposeMesh(context, { kind: 'peer-drain', peer: peer.id, draining: false })
-  // The leader answers before this peer has applied the entry.
+  // The leader answers before this peer has applied the entry, so this peer catches up before it builds the view.
   yield* tryToCatchUp(context, 'mesh')
   return viewOf(context, peer)
 }
 
-/** Returns the sole copies that stay on a drained peer and need not be handed over; undefined if the peer cannot tell. */
+/**
+ * Waits until a drained peer has handed over its sole copies. Returns the copies that may stay on that peer, or
+ * `undefined` if the peer cannot tell.
+ */
 function* waitForHandOver(
   context: Context,
   { id }: FoundPeer,
@@ -220,7 +233,10 @@ function* waitForHandOver(
   }
 }
 
-/** Refuses a peer that is removed only by force. */
+/**
+ * Refuses the removal of a peer that still holds VMs, volumes or the last copy of lost data. Such a peer can only be
+ * removed by force.
+ */
 function checkUnused(context: Context, { id }: FoundPeer, { remains, vms, volumes }: Listed): void {
   const peer = uniqueNameOf(context, id)
   if (vms.length > 0) refuse({ code: 'PEER_IN_USE', peer, vms: vms.slice(0, NAMED_MAX) })
@@ -237,9 +253,9 @@ function* drainAndRemove(context: Context, peer: FoundPeer, listed: Listed): Rou
   if (groups.length > 0 && !isConnected)
     refuse(votesHeld(context, peer, groups, `${uniqueNameOf(context, peer.id)} is not connected`))
   yield* drain(context, peer)
-  // From here on the peer gets no more VMs.
+  // The drained peer gets no more VMs, so the check for VMs that follows is final.
   const removed = yield* attempt(removeDrained(context, peer, listed))
-  // A peer that is not removed because of what it holds may get VMs again.
+  // If the peer's VMs or data prevent the removal, the drain is undone so that the peer may get VMs again.
   const isKept = !removed.ok && ['PEER_IN_USE', 'LAST_COPIES'].includes(removed.failure.code)
   if (isKept && !wasDraining) yield* attempt(undoDrain(context, peer))
   return must(removed)

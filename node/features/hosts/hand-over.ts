@@ -1,7 +1,9 @@
 /**
- * A host that sleeps, is emptied or is removed gives its sole copies to other hosts of its site (heir.ts).
+ * Gives the data that only this host stores (its sole copies) to other hosts of the site, before this host sleeps, is
+ * drained or is removed. A receiving host is called an heir (heir.ts).
  *
- * Invariant: the heir has synced a point before the host deletes its own. Replicas and kept disks stay on the host as well.
+ * Invariant: the heir has synced a recovery point to disk before this host deletes its own copy. Replicas and kept
+ * disks stay on this host as well.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -11,7 +13,10 @@ import { findVm, nameOfPeer } from '../../toolkit/lookup.ts'
 import { findSoleCopies, type Kind, type SoleCopy } from './sole-copies.ts'
 import type { Context } from './context.ts'
 
-/** The kinds of sole copies that a host hands over on each occasion. A drained host stays reachable, and the replicas of a whole chain are too much for each maintenance. */
+/**
+ * The kinds of sole copies that a host hands over on each occasion. A drain leaves the replicas, because a drained host
+ * stays reachable, and copying a whole chain of replicas costs too much for every maintenance.
+ */
 const KINDS = {
   drain: ['image', 'history'],
   sleep: ['image', 'history', 'passing', 'replica'],
@@ -19,10 +24,13 @@ const KINDS = {
 } as const satisfies Record<string, readonly Kind[]>
 
 export type Occasion = keyof typeof KINDS
-/** A sole copy that has found no heir. */
+/** A sole copy that no other host has taken, with the reason. */
 export type Left = SoleCopy & { readonly why: string }
 
-/** The host of a VM does not report why it fetches no point. Its download goes on after this wait. */
+/**
+ * The timeout for a VM's host to fetch a recovery point. That host does not report why it fetches nothing. Its download
+ * continues after the timeout.
+ */
 const FOLLOW_MS = 600_000
 const OFFER_MS = 2_000
 
@@ -31,7 +39,10 @@ export function* findDue(context: Context, occasion: Occasion): Routine<SoleCopy
   return copies.filter(({ kind }) => KINDS[occasion].some((each) => each === kind))
 }
 
-/** Returns the sole copies that no host has taken. Once `goesOn` is false, those are all that remain. */
+/**
+ * Hands over the sole copies, and returns the copies that no host has taken. Once `goesOn` returns false, all remaining
+ * copies are returned as not taken.
+ */
 export function* handOver(context: Context, occasion: Occasion, goesOn: () => boolean): Routine<Left[]> {
   const left: Left[] = []
   for (const copy of yield* findDue(context, occasion)) {
@@ -44,7 +55,10 @@ export function* handOver(context: Context, occasion: Occasion, goesOn: () => bo
 
 type Terms = { readonly occasion: Occasion; readonly goesOn: () => boolean; readonly mayFollowVm: boolean }
 
-/** Asks the heirs in turn, each until it has stored the sole copy or fails. Returns why the copy is left, if it is. */
+/**
+ * Offers a sole copy to the candidate hosts in turn, to each host until it has stored the copy or fails. Returns the
+ * reason if no host has taken the copy.
+ */
 function* give(
   context: Context,
   copy: SoleCopy,
@@ -59,9 +73,9 @@ function* give(
   let fault = 'no other host of its site is awake and undrained'
   while (goesOn()) {
     if (what === undefined) return 'they are not stored as a recovery point yet'
-    // The point has expired, or has followed its VM.
+    // Nothing is left to hand over if the recovery point has expired or has moved to its VM's new host.
     if (point && !points.holdings.has(point.vm, point.id)) return undefined
-    // A VM that could not move keeps its history.
+    // A VM that could not move away keeps its recovery points on this host.
     if (own && occasion === 'drain' && agreement.site.state.vms[own.vm]?.host === self) return undefined
     const [heir] = heirs
     if (heir === undefined)
@@ -73,7 +87,8 @@ function* give(
       fault = `${nameOfPeer(context, heir)}: ${describeFailure(answer.failure)}`
       heirs.shift()
     } else if (answer.value.isStored) {
-      // Otherwise a snapshot that is deleted meanwhile would be back with the host.
+      // The local point is deleted. Otherwise a snapshot that is deleted while this host is away would reappear with
+      // the host.
       if (own && goesOn()) yield* suspend((resume) => points.holdings.remove(own.vm, [own], () => resume()))
       return undefined
     }
@@ -83,14 +98,20 @@ function* give(
 
 type What = NonNullable<SoleCopy['what']>
 
-/** A point may have been resolved since it was listed, and its deltas may be gone. Only the VM's host has a use for its step. */
+/**
+ * Returns the offer with the recovery point as it is stored at present. The point may have been resolved since it was
+ * listed, and its deltas may be gone. `step` is left out, because only the VM's host uses it.
+ */
 function asHeldNow({ points }: Context, what: What): What {
   if (!('point' in what)) return what
   const { step: _step, ...point } = points.holdings.find(what.point)?.point ?? what.point
   return { ...what, point }
 }
 
-/** Has the VM's host take a point as it takes snapshots (node/features/points/host/following.ts): it may be of another site, or of an older version. */
+/**
+ * Asks the VM's host to fetch a recovery point, in the same way as snapshots follow a moved VM
+ * (node/features/points/host/following.ts). This also works if that host is at another site or runs an older release.
+ */
 function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean): Routine<boolean> {
   const { config, points, ports } = context
   const { peer: self } = config.identity
@@ -98,7 +119,8 @@ function* sendAfterVm(context: Context, { id, vm }: Point, goesOn: () => boolean
   do {
     const found = findVm(context, vm)
     if (found.ok && found.value.host !== self) {
-      // A host that holds the point as a replica does not take it again, and never has it deleted here.
+      // A host that already holds the point as a replica neither fetches it again nor asks this host to delete it, so
+      // that case is checked first.
       const held = yield* attempt(ask(context, found.value.host, 'point.read', { name: vm, id }))
       if (held.ok) return true
     }

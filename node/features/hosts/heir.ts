@@ -1,5 +1,5 @@
 /**
- * Takes a sole copy from a host of this site that is leaving (hand-over.ts).
+ * Receives the only copy of an image or recovery point from a host of this site that is leaving (hand-over.ts).
  *
  * Invariant: a drained host confirms nothing, so two hosts that leave together do not count on each other.
  */
@@ -20,20 +20,23 @@ import type { Context } from './context.ts'
 
 type Offer = Params<'sleep.inherit'>
 
-/** Well within the timeout of a request. */
+/** The time that a request waits for the download before it is answered. It is well within the request's timeout. */
 const ANSWER_MS = 1_000
 
 type Arrival = { readonly id: string; readonly cancellation: AbortController; readonly work: Branch<void> }
 
-/** By the host that leaves, which offers one sole copy at a time. */
+/** The downloads in progress, keyed by the leaving host. A host offers one sole copy at a time. */
 const arrivalsAt = memory(() => new Map<PeerId, Arrival>())
 
-/** The host repeats its offer until the answer is `isStored`. The download continues between the requests. */
+/**
+ * Downloads a sole copy that a leaving host offers. That host repeats its offer until the answer is `isStored`. The
+ * download continues between the requests.
+ */
 export function* takeSoleCopy(context: Context, offer: Offer): Routine<{ isStored: boolean }> {
   const { agreement, config, points } = context
   const { peer: self } = config.identity
   const { from, what } = offer
-  // This peer may not have applied the drain yet.
+  // This peer may not have applied the log entry that drains the sender yet.
   if (!isLeaving(context, from)) yield* tryToCatchUp(context, 'mesh')
   const away = refusesVms(agreement.mesh.state, self) || whyResting(agreement.site.state, self)
   if (away) refuse({ code: 'USAGE', why: `it ${away}` })
@@ -87,7 +90,8 @@ function* download(
   using _use = retention.use(...imagesIn(point))
   yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
   for (const [slot, { bytes }] of point.disks.entries()) {
-    // The earlier deltas of a chain have come with earlier points, or are checked when the point is resolved.
+    // Only the last delta of a chain is checked. Earlier deltas arrived with earlier points, or are checked when the
+    // point is resolved.
     const delta = point.chains?.[slot]?.at(-1)
     if (delta !== undefined)
       yield* waitFor((done) => deltasOf(ports.drivers.disks).accept(delta, bytes, done))

@@ -1,7 +1,8 @@
 /**
- * What a peer of any site holds. Its site's log has one half (node/state/inventory.ts), and the peer itself the other (sole-copies.ts).
+ * Finds the VMs and data that a peer of any site holds. The log of its site lists one part (node/state/inventory.ts),
+ * and only the peer itself knows the other part (sole-copies.ts).
  *
- * Invariant: a half that nobody could confirm is marked as such, and never taken for empty.
+ * Invariant: a part that could not be confirmed is marked as unconfirmed, and never treated as empty.
  */
 import { LAST_COPIES } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -29,20 +30,26 @@ export type Listed = {
   readonly vms: readonly string[]
   /** The volumes on the peer that no VM holds. */
   readonly volumes: readonly string[]
-  /** Data of lost hosts and VMs, which no drain takes away. */
+  /** The data of lost hosts and VMs that is on the peer. A drain does not move this data. */
   readonly remains: readonly string[]
-  /** Unless the site has `confirmed` them, these are what was seen last. */
+  /** Whether the peer's site has confirmed the lists. If it has not, they show the last known state. */
   readonly site: 'confirmed' | 'leaderless' | 'silent'
 }
 
-/** Names in one answer. */
+/** The most names in one list of an answer. */
 export const NAMED_MAX = 256
 export const ASK_MS = 2_000
-/** Leaves time for the answer to arrive within ASK_MS. */
+/** The longest wait inside a handler. It leaves time for the answer to arrive within ASK_MS. */
 const ANSWER_MS = 1_000
-/** The peer asks its neighbours for their images first. */
+/**
+ * The timeout of `peer.stores`. It is long, because the peer first asks the other hosts of its site which images they
+ * have.
+ */
 const STORED_MS = 20_000
-/** The result of a hand-over is for the command that waits for it. A later one has to look again. */
+/**
+ * The time for which the result of a hand-over is kept for the command that waits for it. A later command starts a new
+ * hand-over.
+ */
 const RESULT_MS = 5_000
 
 type HandedOver = { readonly left: Left[]; readonly atMs: number }
@@ -86,7 +93,10 @@ function* readSiteLog(context: Context, peer: FoundPeer): Routine<Answer<'peer.l
   return { ...byLog(context, peer.id), isCurrent: read.ok }
 }
 
-/** Returns undefined for a peer that cannot tell: it is unreachable, or of an older version. */
+/**
+ * Asks a peer for its sole copies. Returns `undefined` if the peer is unreachable, or runs an older release that cannot
+ * answer.
+ */
 export function* findStored(
   context: Context,
   peer: PeerId,
@@ -111,7 +121,10 @@ function byLog(context: Context, host: PeerId): Answer<'peer.lives'> {
   }
 }
 
-/** The VMs that have failed over from a host that cannot hand over what they have left there. */
+/**
+ * Returns the VMs that have failed over from an unreachable host, which cannot hand over the disks and snapshots that
+ * they left there.
+ */
 function takenWhileSilent({ agreement, config, observation }: Context, host: PeerId): SiteVm[] {
   const { hosts, vms } = agreement.site.state
   const name = hosts[host]?.name
@@ -119,7 +132,10 @@ function takenWhileSilent({ agreement, config, observation }: Context, host: Pee
   return Object.values(vms).filter(({ origin }) => origin?.takeover?.from.split('/').at(-1) === name)
 }
 
-/** From the site's last digest, and from this peer's copy of its log. A host that has joined a site without a leader knows nothing. */
+/**
+ * Returns a peer's VMs and volumes according to its site's last digest and the local copy of the site's log. The site's
+ * own answer is not enough, because a host that joined a leaderless site knows nothing.
+ */
 function lastSeen(context: Context, { id, site }: FoundPeer): Pick<Listed, 'vms' | 'volumes'> {
   const copy = context.copies.get(siteGroupOf({ siteName: site }))
   const { vms = [], volumes = [] } = copy ? heldBy(copy.state, id) : {}
@@ -127,7 +143,10 @@ function lastSeen(context: Context, { id, site }: FoundPeer): Pick<Listed, 'vms'
   return { vms: [...vms, ...published].map(({ name }) => name), volumes }
 }
 
-/** Begins a hand-over unless one is in progress. It goes on without the asker, for as long as this peer is drained. */
+/**
+ * Starts a hand-over unless one is in progress, and reports its state. The hand-over outlives the request, and
+ * continues for as long as this peer is drained.
+ */
 function* followHandOver(context: Context, occasion: Occasion): Routine<Answer<'peer.stores'>> {
   const state = handOverAt(context)
   const earlier = state.run?.work.outcome
@@ -152,13 +171,17 @@ function* handOverWhileDrained(context: Context, occasion: Occasion): Routine<Ha
   return { left, atMs: ports.clock.nowMs() }
 }
 
-/** Why this peer cannot leave with the sole copies that no host has taken. Undefined if a warning is enough. */
+/**
+ * Returns why this peer cannot leave while it has sole copies that no host has taken, or `undefined` if a warning is
+ * enough.
+ */
 function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Left[]): string | undefined {
   const { level, state } = context.agreement.site
   const { peer: self } = context.config.identity
-  // A site's catalog of images ends with its last host.
+  // The last host of a site need not hand over images, because the site's image catalog ends with that host.
   const isLast = Object.values(state.hosts).every((host) => host.id === self || isWitness(host))
-  // An older peer takes images only from a host that goes to sleep.
+  // A peer of an older release accepts images only from a host that goes to sleep, so a removal cannot insist on the
+  // hand-over.
   const mayLoseImages = isLast || (occasion === 'removal' && level < LAST_COPIES)
   const intact = new Set(
     showVms(context)
@@ -171,7 +194,10 @@ function whyStillNeeded(context: Context, occasion: Occasion, left: readonly Lef
   })?.why
 }
 
-/** In any other state the VM's host may still be fetching its disks from a replica, as after a failover. */
+/**
+ * Returns whether a VM's host certainly has its disks. In states other than those listed, the host may still be
+ * fetching them from a replica, as after a failover.
+ */
 const hasItsDisks = ({ deleting, hostState, lacksDisks, stale, state }: VmView): boolean =>
   hostState === 'alive' &&
   !stale &&

@@ -1,4 +1,7 @@
-/** What this host stores that no log lists, and that may be nowhere else: recovery points, disks that were set aside, and images. */
+/**
+ * Finds this host's sole copies: data whose location no log records and that may exist nowhere else. These are recovery
+ * points, disks that were set aside, and images.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { allVersions } from '../images/store/versions.ts'
@@ -11,15 +14,18 @@ import { isWitness } from '../../state/site.ts'
 import { awakePeers } from '../placement/site-needs.ts'
 import type { Context } from './context.ts'
 
-/** `passing`: a point that a move, a restore or a synchronous copy has left behind, and that expires by itself. */
+/**
+ * The kind of a sole copy. `passing` is a temporary recovery point that a move, a restore or a synchronous copy has
+ * left behind, and that expires automatically.
+ */
 export type Kind = 'image' | 'history' | 'passing' | 'replica' | 'kept'
 
 export type SoleCopy = {
   readonly kind: Kind
   readonly name: string
-  /** Undefined for disks that are no recovery point yet. */
+  /** The image or recovery point to offer, or `undefined` for disks that are not stored as a recovery point yet. */
   readonly what: Params<'sleep.inherit'>['what'] | undefined
-  /** The hosts that could take it, in the order in which they are asked. */
+  /** The hosts that could take the copy, in the order in which they are asked. */
   readonly heirs: readonly PeerId[]
 }
 
@@ -37,7 +43,10 @@ export function* findSoleCopies(context: Context): Routine<SoleCopy[]> {
   return [...images, ...pointsOf(context, heirs), ...unstoredOf(context)]
 }
 
-/** Finds the images that no heir has whole, among those that the site's catalog lists or the next start of a VM needs. */
+/**
+ * Finds the images that none of the `heirs` holds completely. Only images that the site's catalog lists or that a VM
+ * needs for its next start are considered.
+ */
 function* findImages(
   { agreement, ports, retention }: Context,
   heirs: readonly PeerId[],
@@ -65,7 +74,8 @@ function* findImages(
 function pointsOf({ agreement, points }: Context, heirs: readonly PeerId[]): SoleCopy[] {
   const { holdings } = points
   return holdings.vms().flatMap((vm) => {
-    // Replicas go to the peer that their sender turns to, and are of no use on the VM's own host.
+    // Replicas go to the peer that their sender would choose next. The VM's own host is skipped, because a replica
+    // there protects nothing.
     const others = inOrderFor(vm, heirs).filter((peer) => peer !== agreement.site.state.vms[vm]?.host)
     const any = [...heirs.filter((peer) => !others.includes(peer)), ...others]
     const isDeleted = points.isDeleted(vm)
@@ -86,7 +96,10 @@ function pointsOf({ agreement, points }: Context, heirs: readonly PeerId[]): Sol
   })
 }
 
-/** Undefined for the disks that a move has left: the VM has gone on from them. */
+/**
+ * Classifies a stored recovery point. Returns `undefined` for disks that a move has left behind, because the VM has
+ * continued from them elsewhere.
+ */
 function kindOf({ keepMs, point, role }: Holding): Kind | undefined {
   if (role === 'kept') return point.cause === 'move' ? undefined : role
   if (role === 'replica') return role
@@ -95,7 +108,10 @@ function kindOf({ keepMs, point, role }: Holding): Kind | undefined {
     : 'passing'
 }
 
-/** Disks become a point some seconds after they were set aside, unless the store is full. */
+/**
+ * Returns the disks that were set aside and are not recovery points yet. They become recovery points within seconds,
+ * unless the store is full.
+ */
 function unstoredOf({ points, ports }: Context): SoleCopy[] {
   const stored = new Set(points.holdings.ofCopies().map(({ copy }) => copy))
   return ports.drivers.disks

@@ -1,4 +1,7 @@
-/** `peer remove --stolen`: what ends with the peer, and what its thief may have read. Nothing is asked of the peer or its site. */
+/**
+ * Builds the report of `peer remove --stolen`: the peers and operators that are removed with the stolen peer, and the
+ * data that the thief may have read. It sends no request to the peer or its site.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { listed } from '../../base/text.ts'
 import type { RemovalView } from '../../rpc/views.ts'
@@ -68,13 +71,13 @@ function exposedBy(context: Context, host: PeerId): string[] {
 const logOf = ({ agreement, config, copies }: Context, siteName: string): SiteState | undefined =>
   siteName === config.identity.siteName ? agreement.site.state : copies.get(siteGroupOf({ siteName }))?.state
 
-/** The mesh's log has the last move of each VM. */
+/** Returns the VMs whose last move left the site. The mesh's log keeps only the last move of each VM. */
 const formerVms = ({ moves, sites }: MeshState, site: string): string[] =>
   Object.values(moves).flatMap(({ from, name, to }) =>
     from === site ? `${sites[to]?.name ?? to}/${name}` : [],
   )
 
-/** The rules of protection of all VMs in the logs that this peer has. */
+/** Returns the protection rule of every VM in the site logs that this peer stores. */
 const rulesIn = (context: Context): { site: { id: string; name: string }; vm: string; rule: Protection }[] =>
   Object.values(context.agreement.mesh.state.sites).flatMap((site) => {
     const { protect, vms = {} } = logOf(context, site.name) ?? {}
@@ -85,7 +88,7 @@ const rulesIn = (context: Context): { site: { id: string; name: string }; vm: st
     }))
   })
 
-/** VMs of other sites. */
+/** Returns the VMs of other sites that send replicas to the site `holder`. */
 const replicatedTo = (context: Context, holder: string): string[] =>
   rulesIn(context)
     .filter(
@@ -93,7 +96,7 @@ const replicatedTo = (context: Context, holder: string): string[] =>
     )
     .map(({ site, vm }) => `${site.name}/${vm}`)
 
-/** Those that the host writes. */
+/** Returns the backup repositories to which the host writes. */
 function placesOf(context: Context, host: PeerId): string[] {
   const { peers } = context.agreement.mesh.state
   const places = rulesIn(context).flatMap(({ rule: { backups = [] }, site }) =>

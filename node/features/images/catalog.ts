@@ -21,10 +21,10 @@ import type { Context, Handlers } from './context.ts'
 
 type Held = ReadonlyMap<ImageId, HeldImage>
 
-/** Images in the answer to another peer, when the beginning of an id fits many. */
+/** The most images in an answer to another peer, in case an id prefix matches many. */
 const FOUND_MAX = 16
 
-/** The images with that name or id, or whose id begins like that. NAME~1 is the version before NAME. */
+/** Returns the images that match a name, an id or an id prefix. NAME~1 means the version before NAME. */
 export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: string): SiteImage[] {
   const name = nameOf(typed)
   const named = Object.hasOwn(images, name) ? images[name] : undefined
@@ -33,7 +33,7 @@ export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: 
   const found = allVersions(images).filter(
     ({ image }) => image === typed || (typed.length >= PREFIX_MIN && image.startsWith(typed)),
   )
-  // The same bytes may also have been imported as a disk.
+  // If the same bytes were imported both as a container image and as a disk, only the container image is returned.
   return found.filter(
     ({ container, image }) => container || !found.some((each) => each.container && each.image === image),
   )
@@ -47,7 +47,7 @@ export function findImage({ agreement }: Context, typed: string): Outcome<SiteIm
 export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
 
 export const IMAGE_CATALOG = {
-  /** Answers a peer of another site (search.ts). */
+  /** Looks up an image for a peer of another site (search.ts). */
   'image.find': ({ agreement }, { params }) =>
     imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX),
 
@@ -66,8 +66,8 @@ export const IMAGE_CATALOG = {
 } satisfies Handlers
 
 /**
- * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has
- * the name or id that it was made from.
+ * Returns the names of the VMs that were made from each image. A move replaces a VM's images with unnamed images of its
+ * current disks. For a moved VM, the name or id of the original image is therefore read from its spec.
  */
 export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map<ImageId, Set<string>> {
   const named = new Set(allVersions(images).map(({ image }) => image))

@@ -1,4 +1,4 @@
-/** What this feature sees of its peer. It may import only the features that it names here. */
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
@@ -10,18 +10,18 @@ export type Context = OfMesh & {
   readonly retention: Retention
   /** Fetches images from peers that hold their chunks. */
   readonly pull: Pull
-  /** Fetches one image from peers that are named. */
+  /** Fetches one image from the peers that the caller names. */
   readonly download: Downloads['download']
   readonly speeds: Downloads['speeds']
-  /** `done` when new images have their block lists, or that takes too long. */
+  /** Calls `done` when the block lists of new images are built, or after a timeout. */
   readonly whenIndexed: (done: () => void) => void
   readonly publications: Publications
-  /** By image; the one that was asked about longest ago comes first. */
+  /** A cache of how much each peer holds of each image. The least recently queried image comes first. */
   readonly knownAvailability: Map<ImageId, Map<PeerId, Holding>>
 }
 export type Handlers = HandlersOf<Context>
 
-/** What a peer held of an image when it was last asked. */
+/** The amount of an image that a peer held when it was last asked. */
 export type Holding = {
   readonly held: number
   readonly frameBytes: number

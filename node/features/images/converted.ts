@@ -1,6 +1,7 @@
 /**
- * Hosts mount the image of a container, so only a catalog may say that an image is one. Revisions and queued commands repeat what a
- * catalog has said, but their callers write them: the peer that accepts one asks again.
+ * Verifies claims that an image is a container image. Hosts mount container images, so only a site's catalog is trusted
+ * to mark an image as such. Revisions and queued commands repeat the catalog's mark, but their callers could forge it,
+ * so the peer that accepts them asks the catalog again.
  */
 import type { ImageId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -8,7 +9,7 @@ import { attempt, type Routine } from '../../base/routine.ts'
 import { searchImage } from './search.ts'
 import type { Context } from './context.ts'
 
-/** `name` may begin with `SITE/`. */
+/** An image as a caller describes it. `name` may begin with `SITE/`. */
 type Claim = { readonly name: string; readonly image: ImageId; readonly container?: object | undefined }
 
 export function* checkConverted(context: Context, claims: readonly Claim[]): Routine {

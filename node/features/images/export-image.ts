@@ -1,4 +1,7 @@
-/** The work of `image export`, and of `vm export` for each disk: downloads what this peer lacks of an image, and writes it. */
+/**
+ * Exports an image for `image export`, or one disk for `vm export`: downloads the chunks that this peer lacks, and
+ * writes the file.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -17,7 +20,7 @@ type Export = {
   readonly path: string
   readonly format: ExportFormat
   readonly skipDamaged?: boolean | undefined
-  /** Downloads what is missing of the image. */
+  /** Downloads the missing chunks of the image. */
   readonly pull: () => Routine<unknown>
 }
 
@@ -28,11 +31,11 @@ export const progressOf =
   (doneBytes: number, totalBytes: number): void =>
     job.progress({ phase, doneBytes, totalBytes })
 
-/** @returns What the job's result gets: `damaged`, if parts were skipped. */
+/** @returns The fields to add to the job's result, which are `damaged` if parts were skipped, and otherwise none. */
 export function* exportImage(peer: Peer, job: Job, terms: Export): Routine<JobResult> {
   const { damage } = peer.retention
   const { image, skipDamaged, what } = terms
-  // The refresh reads damaged places again, which may bring back a chunk that was missing a moment ago.
+  // The refresh rereads the damaged parts of the store, which may recover a chunk that was missing a moment ago.
   yield* attempt(damage.refresh())
   const written = yield* attempt(skipDamaged ? writeSkipping(peer, job, terms) : write(peer, job, terms))
   if (written.ok && !skipDamaged) return written.value
@@ -54,7 +57,10 @@ function* write({ ports }: Peer, job: Job, { format, image, path, pull }: Export
   return {}
 }
 
-/** Nothing is skipped that another peer has. So all damage is found before the download, which costs one more read of the image. */
+/**
+ * Exports an image without its unreadable parts. No chunk that another peer has may be skipped, so the image is
+ * verified before the download. That costs one more read of the image.
+ */
 function* writeSkipping(
   { ports, retention }: Peer,
   job: Job,

@@ -1,4 +1,7 @@
-/** The images that fleets need on this peer. They follow from the logs, so they are safe from pruning before fleets/ is loaded. */
+/**
+ * Lists the images that fleets need on this peer. The list is derived from the logs alone, so these images are safe
+ * from pruning even before fleets/ is loaded.
+ */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { placedIn } from '../../state/fleet-vms.ts'
 import { fleetsOf } from '../../state/mesh-fleets.ts'
@@ -6,7 +9,7 @@ import type { SiteState } from '../../state/site.ts'
 import type { Context } from './context.ts'
 import type { Reference } from './store/references.ts'
 
-/** The stable revisions whose images stay for a rollback, with the present one. */
+/** The number of stable revisions whose images are kept for a rollback, including the current revision. */
 const STABLE_IMAGES_KEPT = 3
 
 export const fleetReferences = (context: Context): Reference[] => [
@@ -28,7 +31,7 @@ const ofRevisions = ({ agreement, config }: Context): Reference[] =>
     }
   })
 
-/** Every host of a site keeps the images of the target, and those for a rollback. */
+/** Returns the images that every host of a site keeps: the images of the target revision, and the disks for a rollback. */
 const ofMembers = (site: SiteState): Reference[] =>
   Object.values(site.fleets ?? {}).flatMap((fleet) => {
     const { images = [] } = JSON.parse(fleet.head.target?.terms ?? '{}') as { images?: DiskState }

@@ -1,4 +1,7 @@
-/** Jobs that need a whole image on this peer: `image export`, `image verify`, and `image publish` (publish.ts). */
+/**
+ * Runs the jobs that need a complete image on this peer: `image export`, `image verify`, and `image publish`
+ * (publish.ts).
+ */
 import type { Cost } from '../../../protocols/move/messages.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -30,7 +33,7 @@ export const IMAGE_JOBS = {
     }),
 } satisfies Handlers
 
-/** Starts a job that downloads what is missing of the image, and then runs `work`, which may add to the job's result. */
+/** Starts a job that downloads the missing chunks of the image and then runs `work`, which may add to the job's result. */
 export function runOnImage(
   context: Context,
   typed: string,
@@ -62,7 +65,7 @@ function* startOnImage(
       wireBytes,
       sources,
     }: Cost): void => {
-      // The job's own counts are of the work that follows.
+      // The download is reported as a step, because the job's main byte counts measure the work that follows.
       const step = { name: 'pulling', doneBytes, totalBytes }
       job.progress({ phase: 'pulling', step, dedupBytes, compressedBytes, wireBytes, sources })
     }

@@ -1,6 +1,7 @@
 /**
- * `image import`: stores an image from a file, a disk or a command of this host, a registry, a torrent or a web server, and names it
- * at this site. What an import has stored is deleted when it fails, unless it is a download that can continue.
+ * Handles `image import`: stores an image and names it in this site's catalog. The source is a file, a disk or a
+ * command on this host, a registry, a torrent or a web server. The data of a failed import is deleted, unless it is a
+ * download that can be resumed.
  */
 import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
@@ -23,7 +24,7 @@ import type { Context, Handlers } from './context.ts'
 type Order = Params<'image.import'>
 /** Starts to read the source. `count` gets the bytes that have crossed the network since its last call. */
 type Start = (count: (bytes: number) => void, done: Done<Imported>) => { cancel(): void }
-/** Gets the size of the image's content whenever that is known better. */
+/** A callback that receives the size of the image's content whenever a better estimate is known. */
 type OnSize = (contentBytes: number) => void
 
 export const IMAGE_IMPORT = {
@@ -53,7 +54,7 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
   const { name, path, replace } = order
   const storeBytes = chunks.bytes()
   const stored = yield* attempt(storeWithinQuota(context, job, order))
-  // Nothing was stored of a file that is not an image.
+  // The cleanup is skipped if nothing was stored, for example because the file is not an image.
   if (!stored.ok && chunks.bytes() !== storeBytes) yield* cleanUp(context, path, stored.failure)
   const { container, manifest, dataBytes, newBytes, notes = [] } = must(stored)
   const { image, bytes } = manifest
@@ -72,7 +73,7 @@ function* importImage(context: Context, job: Job, order: Order): Routine<JobResu
 }
 
 function* storeWithinQuota(context: Context, job: Job, order: Order): Routine<Imported> {
-  // The first reason for which this peer stops the import becomes its failure.
+  // The first reason for which this peer stops the import becomes the import's failure.
   const stopping = new AbortController()
   const { signal } = stopping
   const stop = (failure: Failure): void => stopping.abort(failure)
@@ -110,7 +111,7 @@ function fromHostOrRegistry({ ports }: Context, job: Job, order: Order, onSize: 
     label: shownPath(path),
   }
   const onProgress = (doneBytes: number, totalBytes: number): void => {
-    // Of a stream only the part is known that has arrived.
+    // The total size of a stream is unknown, so the bytes received so far are the estimate.
     onSize(totalBytes === 0 ? doneBytes : totalBytes)
     job.progress({ phase: 'importing', doneBytes, totalBytes })
   }
@@ -146,7 +147,10 @@ function fromTorrentOrWeb({ ports }: Context, job: Job, order: Order, onSize: On
   }
 }
 
-/** Deletes what a failed import has stored. An interrupted download stays for the next attempt, unless there is no room. */
+/**
+ * Deletes the data that a failed import has stored. An interrupted download is kept for the next attempt, unless the
+ * import ran out of space.
+ */
 function* cleanUp(context: Context, path: string, failure: Failure): Routine {
   if (sourceKind(path) !== 'host' && isFull(failure)) yield* attempt(deleteDownload(context, path))
   yield* suspend((resume) => context.retention.garbage.freeSpace(resume))

@@ -1,4 +1,7 @@
-/** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
+/**
+ * Handles `image kept`: lists the disks that have stayed on this peer after their VM left (kept-copies.ts), and deletes
+ * the kept copy that an operator names.
+ */
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { KeptView } from '../../rpc/views.ts'
@@ -16,7 +19,10 @@ export const KEPT_COPIES = {
     return yield* deleteKept(context, must(findCopy(context, kept, name)), terms)
   },
 
-  /** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a kept copy. */
+  /**
+   * Deletes a kept copy for an operator at another peer. Only the VM's own site may ask, because that site has the VM
+   * itself.
+   */
   *'kept.delete'(context, { params: { vm, ...terms } }) {
     const kept = yield* listKept(context)
     const view = kept.find((each) => each.vm === vm)
@@ -36,7 +42,7 @@ function* listKept(context: Context): Routine<KeptView[]> {
 
 function* deleteKept({ ports, retention }: Context, view: KeptView, terms: Terms): Routine<KeptView> {
   const copy = ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
-  // Another command has deleted it since.
+  // Another command may have deleted the copy since it was listed.
   if (copy === undefined) refuse({ code: 'NOT_FOUND', what: 'kept copy', name: view.name })
   yield* retention.keptCopies.delete(copy, terms)
   return view
@@ -47,7 +53,7 @@ function withVmName({ agreement }: Context, copy: KeptView): KeptView {
   return { ...copy, ...(vmName !== undefined && { vmName }) }
 }
 
-/** By its name, the name of its VM, or the first characters of either's id. */
+/** Finds a kept copy by its name, by the name of its VM, or by a prefix of the copy's or the VM's id. */
 function findCopy(context: Context, copies: readonly KeptView[], typed: string): Outcome<KeptView> {
   const { name: bare, site } = splitName(typed)
   const found = findVm(context, typed)

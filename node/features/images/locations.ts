@@ -31,7 +31,7 @@ type Survey = Surveyed & { readonly content: number; readonly own: Omit<Holding,
 export const IMAGE_LOCATIONS = {
   *'image.search'(context, { params: { name } }) {
     const { bytes, container, dataBytes, image, project, site } = yield* searchImage(context, name)
-    // An id that no catalog has comes without its size.
+    // An id that is in no catalog is refused, because its size is unknown.
     if (site === '') refuse({ code: 'NOT_FOUND', what: 'image', name })
     return { image, bytes, dataBytes, ...(container && { container }), ...(project && { project }) }
   },
@@ -61,7 +61,7 @@ function* surveyImage(context: Context, image: ImageId, candidates: readonly Can
     )
     return { ...others, own: { held: 0, frameBytes: 0, knows: false } }
   }
-  /** Indexes of the image's chunks, equal ones once. */
+  /** The indexes of the image's chunks. Identical chunks are listed once. */
   const content: number[] = []
   const stored = yield* countStoredChunks(manifest.value, chunks, (index) => void content.push(index))
   const wanted = asMissing(manifest.value, content)
@@ -70,7 +70,7 @@ function* surveyImage(context: Context, image: ImageId, candidates: readonly Can
   return { ...others, content: content.length, own }
 }
 
-/** Peers of this site first, then other connected peers. */
+/** Returns the peers to ask: the peers of this site first, then connected peers, then the other awake peers. */
 function candidatesOf(context: Context): Candidate[] {
   const connected = new Set(context.observation.liveness.reached())
   const order = (each: Candidate): number => (each.isSameSite ? 0 : connected.has(each.peer) ? 1 : 2)

@@ -1,4 +1,4 @@
-/** `image rename` and `image rm`, and which names images can have. */
+/** Handles `image rename` and `image rm`, and validates the names of images. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { levelOf, SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -11,8 +11,8 @@ import { isOlder, nameOf, versionsOf } from './store/versions.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * Fails when an image cannot get that name, before an hour is spent on storing it: with FEATURE_OFF, which names the peers
- * to be upgraded, while the site's group cannot agree on it.
+ * Fails if an image cannot get this name, before an hour is spent on storing the image. If the site's feature level is
+ * too low for the name, the failure is FEATURE_OFF, which lists the peers to upgrade.
  */
 export function* checkName(context: Context, name: string, replaces: boolean): Routine {
   const { site } = context.agreement
@@ -21,14 +21,15 @@ export function* checkName(context: Context, name: string, replaces: boolean): R
   if (level === undefined) refuse(invalidName(name))
   if (isTaken && !replaces) refuse({ code: 'NAME_TAKEN', what: 'image', name })
   if (site.level >= level) return
-  // Renaming an image to the same name changes nothing, whatever the level is by then.
+  // This proposal only probes for FEATURE_OFF. Renaming an image to the same name changes nothing, even if the feature
+  // level has risen meanwhile.
   const probe = yield* attempt(
     proposeSite(context, { kind: 'image-rename', name: 'image', becomes: 'image' }),
   )
   if (!probe.ok && probe.failure.code === 'FEATURE_OFF') refuse(probe.failure)
 }
 
-/** The feature level that a group needs for the name; undefined when no image can have it. */
+/** Returns the feature level that a group needs for the name, or `undefined` if the name is invalid. */
 function levelOfName(name: string, replaces: boolean): number | undefined {
   const command = { kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 } as const
   try {
@@ -54,8 +55,8 @@ export const IMAGE_NAMES = {
   },
 
   /**
-   * NAME removes the name with all of its versions, NAME~1 only that one. The data stays until the next `image prune`, and
-   * where VMs use it.
+   * Removes a name from the catalog. NAME removes all of its versions, and NAME~1 only that version. The data stays
+   * until the next `image prune`, and for as long as VMs use it.
    */
   *'image.remove'(context, { params }) {
     const { agreement, retention } = context
@@ -73,6 +74,9 @@ export const IMAGE_NAMES = {
   },
 } satisfies Handlers
 
-/** The field of `image-name`. Beside an older peer all projects share the image. */
+/**
+ * Returns the `project` field of an `image-name` entry. While the site has a peer of an older release, the field is
+ * left out and all projects share the image.
+ */
 export const ownedBy = ({ agreement }: Context, project: string | undefined): { project?: string } =>
   project === undefined || agreement.site.level < SITE_RIGHTS ? {} : { project }

@@ -1,4 +1,4 @@
-/** `image pin` and `image unpin`. */
+/** Handles `image pin` and `image unpin`. */
 import { refuse } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { attempt, waitFor } from '../../base/routine.ts'
@@ -9,15 +9,15 @@ import { findImage } from './catalog.ts'
 import { countStoredChunks, readManifest } from './store/stored-chunks.ts'
 import type { Handlers } from './context.ts'
 
-/** The other peer counts the stored chunks of the image, which may be a terabyte. */
+/** The timeout for pinning on another peer. That peer counts the stored chunks of the image, which may hold a terabyte. */
 const PIN_MS = 20_000
 
 export const IMAGE_PINS = {
-  /** `image pin` and `image unpin`, on this peer or another one. */
+  /** Pins or unpins an image, on this peer or on the named peer. */
   *'image.pin'(context, { params, hops }) {
     const { name: typed, peer, undo } = params
     const found = findImage(context, typed)
-    // A peer of another site knows the image by its id only.
+    // A full id is accepted without a catalog entry, because a peer of another site knows the image only by its id.
     if (!found.ok && !IMAGE_ID.test(typed)) refuse(found.failure)
     const { image, name } = found.ok ? found.value : { image: typed, name: '' }
     const { config, ports, retention } = context

@@ -1,4 +1,7 @@
-/** `image prune`, and what a peer that prunes asks others (node/features/images/store/pruning.ts). */
+/**
+ * Handles `image prune`, and answers a pruning peer that asks which images this peer holds
+ * (node/features/images/store/pruning.ts).
+ */
 import type { Handlers } from './context.ts'
 
 export const IMAGE_PRUNING = {
@@ -6,7 +9,8 @@ export const IMAGE_PRUNING = {
     try {
       return yield* retention.pruning.prune(params)
     } finally {
-      // A deleted image may be stored again, perhaps in part, and must then be counted again.
+      // The cached chunk counts of deleted images are dropped, because such an image may be stored again, perhaps only
+      // in part.
       retention.held.forgetDeleted()
     }
   },

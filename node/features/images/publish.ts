@@ -1,4 +1,4 @@
-/** `image publish` and `image unpublish` for an image that is given by name; publications.ts does the work. */
+/** Handles `image publish` and `image unpublish` for an image that is given by name. publications.ts does the work. */
 import { isTracker } from '../../../migration/torrent/metainfo.ts'
 import { TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'

@@ -1,6 +1,6 @@
 /**
  * `image pull --dry-run`: estimates how many bytes a pull would send over each link. Only the manifest is downloaded,
- * because without it the missing chunks are not known. It is kept for the pull.
+ * because without it the missing chunks are not known. The manifest is kept for the pull.
  */
 import { type CostEstimate, estimateCost } from '../../../migration/availability/cost-estimate.ts'
 import type { Candidate } from '../../../migration/availability/survey.ts'
@@ -17,7 +17,7 @@ import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** An operator waits. The pull itself searches the directory for longer. */
+/** The timeout of the DHT lookup, which is short because an operator waits. The pull itself searches for longer. */
 const DIRECTORY_MS = 1_500
 
 export const PULL_PLAN = {
@@ -30,19 +30,19 @@ export const PULL_PLAN = {
 } satisfies Handlers
 
 export type ImageCost = {
-  /** Over the network, if the link is so slow that blocks are sent. */
+  /** The bytes that cross the network if the link is so slow that only changed blocks are sent. */
   readonly wireBytes: number
-  /** The manifest takes this many of the bytes on the wire. */
+  /** The part of `wireBytes` that the manifest takes. */
   readonly manifestBytes: number
-  /** Of them, those of chunks that were not compared in time, and count as whole. */
+  /** The part of `wireBytes` for chunks that could not be compared in time, and are counted as sent whole. */
   readonly unsureBytes: number
-  /** Over the network, if all chunks are sent whole. */
+  /** The bytes that cross the network if all chunks are sent whole. */
   readonly wholeBytes: number
-  /** The content of the chunks of which only new blocks are sent. */
+  /** The total size of the chunks of which only new blocks are sent. */
   readonly comparedBytes: number
 }
 
-/** What a move would fetch of an image that another host has, from there or from nearer peers. */
+/** Estimates how much of an image a move would fetch, from the host `holder` or from nearer peers. */
 export function* costOfImage(context: Context, found: FoundImage, holder: PeerId): Routine<ImageCost> {
   const others = yield* findCandidates(context, found)
   const candidates = [...asCandidates(context, [holder]), ...others.filter(({ peer }) => peer !== holder)]
@@ -56,7 +56,7 @@ export function* costOfImage(context: Context, found: FoundImage, holder: PeerId
 
 type Plan = { readonly manifest: Manifest; readonly manifestBytes: number; readonly cost: CostEstimate }
 
-/** @param only Unless it is empty, the manifest comes from one of these peers. */
+/** @param only The peers from which the manifest may be fetched. An empty list allows any peer. */
 function* planPull(
   context: Context,
   found: FoundImage,
@@ -73,7 +73,7 @@ function* planPull(
   return { manifest, manifestBytes, cost }
 }
 
-/** The peers that a pull without --from would ask: the connected ones and those in the directory. */
+/** Returns the peers that a pull without --from would ask: the connected peers, and the image's providers in the DHT. */
 function* findCandidates(context: Context, { image, site }: FoundImage): Routine<Candidate[]> {
   const listed = yield* attempt(
     waitFor<readonly PeerId[]>((done) =>

@@ -4,8 +4,8 @@
  *
  *   searching (at most 2 s) ─▶ job: pulling ─▶ naming ─▶ done
  *
- * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
- * This peer resumes the job after a restart.
+ * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless the job ran out
+ * of space. This peer resumes the job after a restart.
  */
 import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Result } from '../../../migration/swarm/download-requests.ts'
@@ -52,11 +52,14 @@ export const IMAGE_PULL = {
   },
 } satisfies Handlers
 
-/** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
+/**
+ * Resolves the peers given by --from.
+ * @throws GodwitError NOT_FOUND or AMBIGUOUS
+ */
 export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>
   from.map((typed) => findAwakePeer(context, typed, 'the download').id)
 
-/** The other peers of the mesh among these, as sources of an image. */
+/** Describes the given peers as sources of an image. This peer and peers that are not in the mesh are left out. */
 export function asCandidates(context: Context, ids: Iterable<PeerId>): Candidate[] {
   const { agreement, config } = context
   const { peers, sites } = agreement.mesh.state
@@ -74,7 +77,7 @@ export function asCandidates(context: Context, ids: Iterable<PeerId>): Candidate
   })
 }
 
-/** What the record of its job keeps of a pull. */
+/** The parameters of a pull, which are stored in its job's record. */
 type PullOrder = Pick<FoundImage, 'container' | 'image' | 'project' | 'site'> & {
   readonly newName: string
   readonly sources: readonly PeerId[]
@@ -110,7 +113,7 @@ function* downloadAndName(context: Context, job: Job, order: PullOrder): Routine
   job.progress({ phase: 'naming', step: null, ...figures(report.logicalBytes, report.logicalBytes, report) })
   const result = { image, ...(name !== '' && { name }) }
   const known = context.agreement.site.state.images[name]
-  // An older peer names the image of a container as a disk.
+  // A peer of an older release names a container image as a plain disk, so such an entry is proposed again.
   const isNamed = known?.image === image && (container === undefined || known.container !== undefined)
   if (name === '' || isOlder(name) || isNamed) return result
   const entry = {
@@ -149,7 +152,10 @@ function* downloadWithinQuota(context: Context, job: Job, order: PullOrder): Rou
   return must(outcome)
 }
 
-/** Connected peers of the site whose catalog has the image. They probably hold it, so they are asked first. */
+/**
+ * Returns the connected peers of the site whose catalog lists the image. They probably hold the image, so they are
+ * asked first.
+ */
 export const holdersOf = (context: Context, site: string): PeerId[] =>
   connectedOf(context, siteNamed(context.agreement.mesh.state, site)?.id ?? '')
 

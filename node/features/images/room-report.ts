@@ -1,4 +1,7 @@
-/** `godwit df`: what takes the room of a host, by pool, and what would free it. The rows of a pool add up to its file system. */
+/**
+ * Handles `godwit df`: reports what uses a host's disk space, by pool, and which command would free the space. The rows
+ * of a pool add up to the size of its file system.
+ */
 import { PRUNE_BYTES_PER_SECOND } from '../../../protocols/limits.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { DEFAULT_POOL } from '../../../protocols/pools.ts'
@@ -15,7 +18,7 @@ import { peersOfSite } from '../../state/mesh.ts'
 type Row = Answer<'df'>[number]
 type Item = Pick<Row, 'kind' | 'name' | 'next'> & { readonly bytes: number }
 
-/** The other peer reads the index of its store several times. */
+/** The timeout for the report of another peer, which has to read the index of its store several times. */
 const REPORT_MS = 10 * 60_000
 
 export const ROOM_REPORT = {
@@ -33,7 +36,7 @@ export const ROOM_REPORT = {
       const unknown = (why: string): number =>
         rows.push({ pool: name, kind: 'away', name: why, bytes: null, share: null, next: '' })
       const hasStore = name === (config.storePool ?? DEFAULT_POOL)
-      // A store on a disk that is full to the last block can tell only its size.
+      // A store on a completely full disk can report only its total size, so it gets a single row.
       const storeRows = stored.ok ? stored.value(name) : hasStore ? [imagesItem(ports.chunks.bytes())] : []
       if (usage.ok)
         rows.push(...rowsOf(name, usage.value, [...diskItems(context, usage.value), ...storeRows]))
@@ -82,7 +85,10 @@ function diskItems({ agreement, config, ports, vms }: Context, { items }: Folder
   })
 }
 
-/** Returns those in a pool. The store keeps the files of earlier disks where they are, so it may have some in each. */
+/**
+ * Returns a function that gives the chunk store's rows for one pool. The store leaves the files of earlier disks where
+ * they are, so it may have data in every pool.
+ */
 function* storeItems({ config, ports, retention }: Context): Routine<(pool: string) => Item[]> {
   function* without(images: readonly string[]): Routine<NonNullable<Collected['pools']>> {
     const terms = { liveMax: 1, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND, dryRunWithout: new Set(images) }

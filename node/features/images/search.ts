@@ -1,7 +1,8 @@
 /**
- * Finds an image by name or id in the catalogs of all sites: first that of the own site, then those in the copies of
- * other sites' logs that this peer keeps, then those of other sites, whose peers it asks. `site/name` searches one site
- * only. A bare name never means the image of another site that is limited: a thief could offer one under a name that others expect.
+ * Finds an image by name or id in the catalogs of all sites. It searches this site's catalog first, then the local
+ * copies of other sites' logs, and then asks peers of other sites. `site/name` searches only one site. A bare name
+ * never matches an image of another site with limited rights, because the thief of a host there could offer an image
+ * under a name that other sites expect.
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -22,28 +23,28 @@ import type { Context } from './context.ts'
 
 export type FoundImage = {
   readonly image: ImageId
-  /** Its name in that site's catalog; empty when no catalog has it. */
+  /** The image's name in the catalog of `site`. It is empty if no catalog lists the image. */
   readonly name: string
   readonly site: string
-  /** 0 when not known. */
+  /** The size of the image, or 0 if it is not known. */
   readonly bytes: number
   readonly dataBytes: number
   readonly container?: ContainerImage
   readonly project?: string | undefined
 }
 
-/** An operator waits for the answers of other sites. */
+/** The timeout for the answers of other sites, which is short because an operator waits. */
 const ANSWER_MS = 2_000
-/** Sites that are asked at once, and peers of each. */
+/** The most sites that are asked at once. `PEERS_PER_SITE` peers of each site are asked. */
 const SITES_MAX = 64
 const PEERS_PER_SITE = 2
 
-/** What a site's catalog has; undefined if the site has not answered. */
+/** The matching entries of a site's catalog, or `undefined` if the site has not answered. */
 type Entries = Answer<'image.find'> | undefined
 
 /**
- * Fails with NOT_FOUND when no site has the image, with PEER_UNREACHABLE when a site that may have it does not answer,
- * and with AMBIGUOUS when several images fit.
+ * Finds the image that an operator has typed. Fails with NOT_FOUND if no site has the image, with PEER_UNREACHABLE if a
+ * site that may have it does not answer, and with AMBIGUOUS if several images match.
  */
 export function* searchImage(context: Context, typed: string): Routine<FoundImage> {
   const { agreement, config, copies } = context
@@ -84,7 +85,7 @@ export function* searchImage(context: Context, typed: string): Routine<FoundImag
   refuse({ code: 'NOT_FOUND', what: 'image', name: typed })
 }
 
-/** Uses the first answer of a peer of that site. */
+/** Searches the catalog of another site, and returns the first answer from one of its peers. */
 function* searchSite(context: Context, site: string, name: string): Routine<Entries> {
   const { liveness } = context.observation
   const peers = peersOfSite(context.agreement.mesh.state, site)

@@ -1,4 +1,7 @@
-/** The jobs of the whole mesh. Each peer is asked for its own; one of each site adds the plans, and what gossip says of the others. */
+/**
+ * Lists the jobs of the whole mesh. Each peer is asked for its own jobs. One peer of each site adds the site's plans,
+ * and the jobs of its neighbours that it knows from gossip.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { JOB_PAGE_LENGTH_MAX, JOBS_LISTED_MAX } from '../../../protocols/limits.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
@@ -13,7 +16,7 @@ import { showQueued } from '../queue/jobs.ts'
 import { seesPeer } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** No further page is asked for after this time: the command waits 10 s. */
+/** The time after which no further page is requested, because the command waits only 10 s. */
 const PAGES_MS = 5_000
 
 const newestFirst = (a: JobView, b: JobView): number => (a.id < b.id ? 1 : -1)
@@ -23,13 +26,13 @@ function withoutSteps(plan: JobView): JobView {
   return rest
 }
 
-/** Without a request to another peer. */
+/** Returns the jobs of this site that this peer knows without asking other peers. */
 const jobsOfSite = (context: Context): JobView[] =>
   [...showJobs(context), ...showSleepJobs(context), ...showPlans(context).map(withoutSteps)].toSorted(
     newestFirst,
   )
 
-/** @param subject Only the jobs of this VM, image or peer. */
+/** @param subject Limits the result to the jobs of this VM, image or peer. */
 export function* gatherJobs(context: Context, subject?: string): Routine<Answer<'job.list-all'>> {
   const { agreement, config, ports } = context
   const { peer: self, site: ownSite } = config.identity

@@ -1,6 +1,6 @@
 /**
- * `job show` and `job cancel`, on the peer that has the job; for a plan, on any peer of its site. A move that no reachable peer has is
- * read from the logs.
+ * Handles `job show` and `job cancel` on the peer that has the job, or for a plan on any peer of its site. A move that
+ * no reachable peer has is read from the logs.
  */
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
@@ -32,7 +32,7 @@ const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'NO_QUORUM',
   'OUTCOME_UNKNOWN',
 ])
-/** A peer that fails with one of these may have the job. */
+/** The failures after which the asked peer may still have the job. */
 const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
 const ABSENCES: ReadonlySet<string> = new Set<Code>(['PEER_UNREACHABLE', 'STOPPING'])
 
@@ -59,7 +59,11 @@ export const ONE_JOB = {
   },
 } satisfies Handlers
 
-/** The site in a name, or that of the VM which the name means where several have it. @throws GodwitError AMBIGUOUS */
+/**
+ * Returns the site of a `SITE/NAME`. For a bare name that several VMs share, returns the site of the VM to which the
+ * name resolves.
+ * @throws GodwitError AMBIGUOUS
+ */
 function siteMeant(context: Context, typed: string): string | undefined {
   const isShared = reportedVms(context).filter(({ name }) => name === typed).length > 1
   return isShared ? must(findVm(context, typed)).site : splitName(typed).site
@@ -73,8 +77,9 @@ function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): F
 }
 
 /**
- * The handler continues only if this peer has the job, or only records of it are left (node/toolkit/forwarding.ts). The name of a VM or
- * image means its running job, and without one the newest that a peer or a log has.
+ * Finds a job, and forwards the request if another peer has the job (node/toolkit/forwarding.ts). It returns only if
+ * this peer has the job, or if only records of the job are left. The name of a VM or image means its running job, or
+ * else the newest job that a peer or a log has.
  */
 function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView> {
   const { name } = call.params
@@ -91,14 +96,16 @@ function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView
   const fullName = site === undefined ? undefined : `${site}/${typed}`
   const { absent, asked, silence } = yield* passToEach(context, function* (peer) {
     if (fullName === undefined) return yield* passTo(context, peer, call)
-    // That peer may take the name for another VM, and an older one ignores its site. So its job is looked at first.
+    // The peer's job is checked before the request is forwarded. That peer may resolve the name to another VM, and a
+    // peer of an older release ignores the site in the name.
     const job = yield* ask(context, peer, 'job.show', { name: fullName })
     if (!isMeant(job)) refuse({ code: 'NOT_FOUND', what: 'job', name })
     return call.method === 'job.show' ? answerWith(job) : yield* passTo(context, peer, call)
   })
 
   const recorded = yield* findRecorded(context, fullName ?? name, asked)
-  // The logs know nothing of checks that the silent peer may still make.
+  // The logged move is returned only if no peer was silent, because the logs do not show checks that a silent peer may
+  // still be running.
   if (recorded?.id === name) return silence === undefined ? recorded : refuse(silence)
   const { jobs, missing } = yield* gatherJobs(context, typed)
   const ended = jobs.filter(isMeant).find(({ state }) => state !== 'running' && state !== 'pending')
@@ -109,7 +116,10 @@ function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView
   refuse({ code: 'NOT_FOUND', what: 'job', name, ...(missing.length > 0 && { silent: missing.slice(0, 8) }) })
 }
 
-/** Passes the request to one peer after the other, those of this site first. It returns only if none of them has the job. */
+/**
+ * Forwards the request to one peer after the other, the peers of this site first. It returns only if no peer has
+ * answered for the job.
+ */
 function* passToEach({ agreement, config, observation }: Context, pass: (peer: PeerId) => Routine<never>) {
   const near = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
   const asked = observation.liveness.reached().toSorted((a, b) => Number(near.has(b)) - Number(near.has(a)))
@@ -118,7 +128,7 @@ function* passToEach({ agreement, config, observation }: Context, pass: (peer: P
   let silence: Failure | undefined
   for (const peer of asked) {
     const outcome = yield* attempt(pass(peer))
-    // That peer has the job, and refuses.
+    // A refusal ends the search too, because it comes from the peer that has the job.
     if (outcome.ok || REFUSALS.has(outcome.failure.code)) return must(outcome)
     if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
     if (!ABSENCES.has(outcome.failure.code)) absent.delete(peer)
@@ -126,14 +136,20 @@ function* passToEach({ agreement, config, observation }: Context, pass: (peer: P
   return { absent, asked, silence }
 }
 
-/** A job is not found only if every peer has said so. */
+/**
+ * Builds the failure for a job that an unreachable peer may have. NOT_FOUND is reported only if every peer has
+ * answered.
+ */
 function unanswered(context: Context, job: string, absent: ReadonlySet<PeerId>): Failure {
   const [peer = '', ...others] = [...absent].map((id) => uniqueNameOf(context, id)).toSorted()
   const who = others.length === 0 ? 'it does' : `${listed(['it', ...others])} do`
   return { code: 'JOB_UNWATCHED', job, peer, meanwhile: `${who} not answer, and no other peer has that job` }
 }
 
-/** In this peer's logs, else in those of the other sites: a move inside a site is in that site's log alone. */
+/**
+ * Finds a move in this peer's logs, or else in the logs of other sites. A move inside a site is only in that site's
+ * log.
+ */
 function* findRecorded(
   context: Context,
   name: string,

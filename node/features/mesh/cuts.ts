@@ -1,6 +1,6 @@
 /**
- * `raft cuts`: which failures would stop changes to the mesh. Its leader answers, because voters tell only the leader about their uplinks and
- * round trips.
+ * Handles `raft cuts`, which lists the failures that would stop changes to the mesh. The mesh's leader answers, because
+ * voters report their uplinks and round-trip times only to the leader.
  */
 import { PROPOSE_MS } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -19,7 +19,10 @@ export const CUTS = {
   },
 } satisfies Handlers
 
-/** At the leader of the mesh's group; elsewhere there are none. */
+/**
+ * Returns the possible outages with their effect on the mesh's quorum. The list is empty unless this peer leads the
+ * mesh's group.
+ */
 export function cutsOfMesh({ agreement, meshVoters }: Pick<Context, 'agreement' | 'meshVoters'>): Cut[] {
   const nameOf = (site: string): string => agreement.mesh.state.sites[site]?.name ?? site
   const { sides, voters } = meshVoters()

@@ -9,9 +9,12 @@ import { parallel, type Routine, suspend } from '../../base/routine.ts'
 import type { DialBack } from '../../rpc/views.ts'
 import type { Handlers } from './context.ts'
 
-/** One of each site first: those of other sites are outside of this peer's firewall. */
+/**
+ * The most peers that are asked to dial back. One peer of each other site comes first, because those peers are outside
+ * this peer's firewall.
+ */
 const ASKED_MAX = 4
-/** The others dial for up to 3 s, and answer over a slow link. */
+/** The timeout of a dial-back request. The other peer dials for up to 3 s, and may answer over a slow link. */
 const ANSWER_MS = 7_000
 
 export const DIAL_BACKS = {
@@ -23,7 +26,7 @@ export const DIAL_BACKS = {
     const rank = (peer: (typeof connected)[number]): number =>
       (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)
     const asked = connected.toSorted((a, b) => rank(a) - rank(b)).slice(0, ASKED_MAX)
-    // Those through relays reach this peer in any case.
+    // Relay addresses are not tested, because they reach this peer in any case.
     const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
     const addresses = own.slice(0, ADDRESSES_MAX)
     return yield* parallel(asked, function* ({ id, name, site }): Routine<DialBack> {

@@ -1,6 +1,6 @@
 /**
- * The members of the mesh: its peers, sites and operators, the tokens that admit them, and the health of their Raft groups.
- * Start with join-tokens.ts for how a peer joins, and with show.ts for what the lists contain.
+ * Manages the membership of the mesh: its peers, sites and operators, the tokens that admit them, and the health of
+ * their Raft groups. Start with join-tokens.ts for how a peer joins, and with show.ts for what the lists contain.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { CUTS } from './cuts.ts'

@@ -1,6 +1,7 @@
 /**
- * Admits peers that bring a join token. The listener stays open until the last token of this peer expires, also for tokens that were used
- * or revoked: the peer learns why it is refused, and one whose answer was lost gets it again.
+ * Admits peers that present a join token. The listener stays open until the last token of this peer expires, even if
+ * that token was used or revoked. A joining peer thus learns why it is refused, and gets its answer again if the first
+ * answer was lost.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
@@ -27,7 +28,7 @@ type Issuer = {
   readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
 }
 
-/** Called when tokens are created, and every few seconds, because they expire. */
+/** Opens or closes the join listener. It is called when tokens are created, and every few seconds because tokens expire. */
 export function updateJoinListener(issuer: Issuer): void {
   const { agreement, config, ports } = issuer
   const { peers, tokens } = agreement.mesh.state
@@ -59,16 +60,17 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
   const { agreement, config, ports } = issuer
   const { level } = agreement.mesh
   const known = hello.level ?? FIRST_RELEASE_LEVEL
-  // It could not apply the mesh's log.
+  // A joining peer below the mesh's feature level could not apply the mesh's log.
   if (level > known) refuse({ code: 'FEATURE_UNKNOWN', level, known })
   const { state } = agreement.mesh
-  // The newest: the peer may have been removed since an older one.
+  // The newest unanswered join counts, because the peer may have been removed since an older join.
   const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
   const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
   if (isRepeated) refuseIf(otherNames(state, from, hello))
   const secretHash = ports.secrets.hash(hello.secret)
   refuseIf(refusesNewSite(state, hello, secretHash))
-  // The mesh's leader is about to revoke this token.
+  // A spare's token is refused if the host that it replaces is connected, because the mesh's leader is about to revoke
+  // the token.
   if (!isRepeated && ports.transport.connected().includes(state.spares?.[hello.tokenId]?.host ?? ''))
     refuse({ code: 'TOKEN_REFUSED', why: 'revoked' })
   const { peer: self } = config.identity
@@ -86,13 +88,14 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
     ...(state.tokens[hello.tokenId]?.deputies?.includes(self) && { deputy: self }),
   })) as Admission
   const { peers, sites } = agreement.mesh.state
-  // The log gets a new address of this peer some seconds late, and the new peer may have no other way into the mesh.
+  // This peer sends its current addresses. A new address reaches the log some seconds late, and the new peer may be
+  // unable to reach any other peer.
   const own = ports.transport.addresses().slice(0, ADDRESSES_MAX)
   const welcome = {
     meshId: admission.mesh,
     siteId: admission.site,
     founder: admission.founder,
-    // The new peer takes the mesh's log from these.
+    // The new peer fetches the mesh's log from these peers.
     peers: Object.values(peers)
       .filter(({ site }) => site === admission.site || !sites[site]?.limits)
       .map(({ id, name, site, addresses }) => ({
@@ -108,7 +111,10 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
   return welcome
 }
 
-/** A repeated join gets the first admission. With other names the data folder would contradict the mesh. */
+/**
+ * Refuses a repeated join under a different peer or site name. A repeated join gets the first admission, so different
+ * names in its data folder would contradict the mesh.
+ */
 function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello): Failure | undefined {
   const known = peers[from]
   const site = sites[known?.site ?? '']?.name
@@ -120,10 +126,13 @@ function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello)
   }
 }
 
-/** Sites that SITE_NEW names. */
+/** The most sites that the failure SITE_NEW lists. */
 const SITES_NAMED_MAX = 32
 
-/** A new site may be a typing mistake, so its operator is asked first. Only a valid token reveals the names of sites. */
+/**
+ * Returns SITE_NEW if a join would create a site. The name may be a typing mistake, so the operator must confirm it.
+ * Only a valid token reveals the names of the existing sites.
+ */
 export function refusesNewSite(
   state: Pick<MeshState, 'sites' | 'tokens'>,
   hello: JoinHello,

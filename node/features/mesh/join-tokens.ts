@@ -1,4 +1,7 @@
-/** Join tokens. A token's secret is shown once and stored nowhere: the mesh's group has its hash, and admits one peer for it. */
+/**
+ * Creates and revokes join tokens. A token's secret is shown once and stored nowhere. The mesh's group stores its hash,
+ * and admits one peer for each token.
+ */
 import { ENDED_TOKENS, SITE_RIGHTS, UNATTENDED } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ADDRESSES_MAX } from '../../../protocols/join/messages.ts'
@@ -20,7 +23,10 @@ import { newToken } from './viewer-tokens.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A token that lasts longer waits in a box, and its issuer may be gone by the time it is used. */
+/**
+ * A token that is valid for longer than this gets deputies, which are other peers that also accept it. Such a token
+ * waits with stored hardware, and its issuer may be gone by the time it is used.
+ */
 const SHELF_MS = 7 * 86_400_000
 
 export const JOIN_TOKENS = {
@@ -65,7 +71,7 @@ export function* createJoinToken(
   // The token contains the join listener's addresses, which are known once it is open.
   const opened = yield* attempt(waitFor((done) => listenForJoins(context, done)))
   if (!opened.ok) {
-    // Its secret was never shown. Unless revoked it would be listed as usable.
+    // The token's secret was never shown, so the token is revoked. Otherwise it would be listed as usable.
     yield* attempt(proposeMesh(context, { kind: 'token-revoke', id }))
     refuse(opened.failure)
   }
@@ -87,7 +93,10 @@ export function* createJoinToken(
   return { token, id, expiresAt: new Date(expiresMs).toISOString() }
 }
 
-/** Hosts of this site, then voters of the mesh, which new peers are most likely to reach. A site with signers admits its hosts itself. */
+/**
+ * Chooses the peers that accept a token besides its issuer: hosts of this site, then voters of the mesh, which new
+ * peers are most likely to reach. Voters are left out for a site with signers, which admits its hosts itself.
+ */
 function chooseDeputies({ agreement: { mesh }, config, observation }: Context, siteName: string): PeerId[] {
   const { peer: self, site } = config.identity
   const isClosed = namesSigners(mesh.state, siteNamed(mesh.state, siteName)?.id ?? '')
@@ -98,7 +107,7 @@ function chooseDeputies({ agreement: { mesh }, config, observation }: Context, s
     .slice(0, DEPUTIES_MAX)
 }
 
-/** A peer has the rights of its site, so the token for a site that exists cannot choose. */
+/** Refuses a token whose `limited` flag contradicts an existing site, because a peer always has the rights of its site. */
 function* checkTrust(context: Context, name: string, limited: boolean | undefined): Routine {
   if (limited === undefined) return
   const { mesh } = context.agreement

@@ -1,4 +1,7 @@
-/** Finds the peers that have a site's log, when its hosts cannot tell: they are silent, or have joined after its voters were lost. */
+/**
+ * Finds the peers that store a site's log, for when the site's hosts cannot tell because they are unreachable, or
+ * joined after its voters were lost.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -19,14 +22,14 @@ export const LOG_HOLDERS = {
     if (log === undefined) return {}
     const voters = votersOf(log.status().configuration).map(peerOf)
     if (log.appliedIndex > 0) return { log: { generation: log.generation, index: log.appliedIndex, voters } }
-    // A log with voters is not empty: its peer is starting, or has just founded the group.
+    // A log with voters must not be reported as empty: this peer is starting, or has just founded the group.
     return voters.length === 0 ? {} : refuse({ code: 'NO_LEADER', group, afterMs: 0 })
   },
 } satisfies Handlers
 
 /**
- * The peer with the newest log comes first, and it is the same one wherever this is asked. A peer of an older version does not know the
- * question, and counts as silent.
+ * Returns the peers that store a group's log, the peer with the newest log first. The order is the same on every peer.
+ * A peer of an older release does not know the request, and counts as silent.
  */
 export function* findHolders(
   context: Context,
@@ -43,7 +46,10 @@ export function* findHolders(
   return { holders, silent }
 }
 
-/** These hosts may be awake: a site without a leader cannot tell the mesh that they are back. */
+/**
+ * Returns the site's hosts that are recorded as asleep. They may in fact be awake, because a site without a leader
+ * cannot tell the mesh that they have woken.
+ */
 function sleepersOf({ agreement: { mesh }, observation }: Context, group: string): PeerId[] {
   const hosts = peersOfSite(mesh.state, siteOfGroup(mesh.state, group) ?? '')
   return hosts.filter((peer) => observation.liveness.isAsleep(peer))

@@ -1,4 +1,4 @@
-/** Metered sites and their budgets, as operators see them. */
+/** Builds the operator's view of a metered site and its traffic budget. */
 import type { SiteView } from '../../rpc/views.ts'
 import type { Context } from './context.ts'
 

@@ -1,5 +1,6 @@
 /**
- * The changes of one VM of a fleet, each as one entry of the site's log. Pure.
+ * Plans the changes to one VM of a fleet (a member), each as one entry of the site's log. The functions are pure. The
+ * diagram shows the phases of a member, where `returning` is a rollback.
  *
  *   creating ─▶ checking ─▶ baking ─▶ done ── a new revision ─▶ checking
  *                  └──────────┴─ checks fail ─▶ returning ─▶ done, or stuck if they fail again
@@ -32,20 +33,26 @@ import type { Terms } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../../../vm/volume-disks.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
-/** `dropped` is for the journal. */
+/** One change to a fleet in the site's log. `dropped` lists the local changes that it overrides, for the journal. */
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }
 export type Target = Terms & { readonly revision: number }
 
-/** systemd waits 90 s for a service that does not end, and a database may need longer. */
+/** The longest shutdown timeout. systemd waits 90 s for a service that hangs, and a database may need longer. */
 const GRACE_MS = 300_000
-/** A guest that fails its checks may not have booted far enough to see its power button. */
+/**
+ * The shutdown timeout of a guest that fails its checks. It is short, because such a guest may not have booted far
+ * enough to react to its power button.
+ */
 const FAILED_GRACE_MS = 30_000
 
-/** For a guest to shut down. */
+/** Returns the time that a guest gets to shut down. */
 export const graceOf = ({ deadlineMs }: Pick<Terms, 'deadlineMs'>): number =>
   Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, deadlineMs))
 
-/** Undefined also for the terms of a fleet of hosts, which a site may still have when the mesh has deleted it. */
+/**
+ * Returns the site's target revision with its rendered settings. Returns `undefined` if there is no target, or if the
+ * settings belong to a fleet of hosts, which a site may still store after the mesh has deleted that fleet.
+ */
 export function targetOf({ target }: Head): Target | undefined {
   const terms = JSON.parse(target?.terms ?? '{}') as Terms | object
   return target && 'spec' in terms ? { ...terms, revision: target.revision } : undefined
@@ -54,14 +61,20 @@ export function targetOf({ target }: Head): Target | undefined {
 export const nameOf = (fleet: string, index: number): string =>
   index === 0 ? fleet : `${fleet}-${index + 1}`
 
-/** Volumes are numbered like the VMs, because each has one holder. */
+/**
+ * Returns the disks of the VM with this index. Volumes are numbered like the VMs, because only one VM can hold a
+ * volume.
+ */
 export const disksOf = ({ disks }: Terms['spec'], index: number): VmSpec['disks'] =>
   index === 0 ? disks : withOwnVolumes(disks, String(index + 1))
 
 export const changesOf = ({ member, vm }: Placed): LocalChange[] =>
   member.phase === 'creating' ? [] : localChanges(member, specOf(vm))
 
-/** Also while its guest has shut itself down before it passed its checks. */
+/**
+ * Returns whether the VM should be running. That includes a VM whose guest shut itself down before it passed its
+ * checks.
+ */
 export const isToRun = (placed: Placed): boolean =>
   placed.vm.wanted === 'running' ||
   (['checking', 'returning'].includes(placed.member.phase) && !placed.member.isSpare && wasToRun(placed))
@@ -72,7 +85,7 @@ export const isStoppedByFleet = (placed: Placed): boolean =>
 const wasToRun = ({ member: { power }, vm }: Placed): boolean =>
   power.runs && power.askedMs === (vm.askedMs ?? 0)
 
-/** Without its way back. */
+/** Returns an entry that sets the member's phase and drops its rollback target. */
 export function settled(member: Member, phase: Member['phase']): Entry {
   const { before: _, ...rest } = member
   return { member: { ...rest, phase } }
@@ -99,14 +112,20 @@ export function newMember(target: Target, index: number, vm: VmId, isSpare: bool
   }
 }
 
-/** The site has chosen its layout and CPU, which are no change of its staff. */
+/**
+ * Starts the checks of a VM that has just been created. The machine layout and CPU model that the site chose become
+ * part of the base spec, so that they do not count as local changes.
+ */
 export function created({ member, vm }: Placed): Entry {
   const { cpuModel, machine } = specOf(vm)
   const base = writeSpec({ ...baseOf(member), cpuModel, machine })
   return { member: { ...member, phase: 'checking', has: { ...member.has, base } } }
 }
 
-/** What differs from the files counts as changed at the site. The next update replaces its system disks. */
+/**
+ * Makes an existing VM a member of the fleet. Its differences from the fleet's files count as local changes. The next
+ * update replaces its system disks.
+ */
 export function adopted(target: Target, index: number, vm: SiteVm): Entry {
   const own = specOf(vm)
   const { cloudInit: _, ...base } = specFrom(target, index, own)
@@ -122,7 +141,7 @@ export function adopted(target: Target, index: number, vm: SiteVm): Entry {
   return { member: { ...member, phase: 'done', has, systems: systemsIn(own, target.replace) } }
 }
 
-/** The revision makes the same VM. Its checks may be others. */
+/** Gives a member the number and the checks of a revision that produces the same VM, without changing the VM. */
 export const relabelled = (member: Member, target: Target): Entry => ({
   member: {
     ...member,
@@ -131,7 +150,11 @@ export const relabelled = (member: Member, target: Target): Entry => ({
   },
 })
 
-/** @param disks Of a recovery point that was just made. It is the way back if the snapshot of the renewal fails. */
+/**
+ * Plans the update of a VM to the target revision.
+ * @param disks The disks of a recovery point that was just made. A rollback uses them if the host's snapshot right
+ * before the disk replacement fails.
+ */
 export function updated(
   placed: Placed,
   target: Target,
@@ -146,7 +169,7 @@ export function updated(
   const { base, dropped, noted, spec } = outcome.value
   const systems = slotted(spec).filter(({ slot }) => target.replace.includes(slot) && diskIn(own, slot))
   const hardware = changedKeys(own, specOf({ spec: writeSpec(spec) })).atNextStart
-  // cloud-init reads its seed at the first boot of a disk.
+  // cloud-init reads its seed only at the first boot of a disk, so a changed seed needs new system disks too.
   const isRenewed =
     member.has.userDataDigest !== target.userDataDigest ||
     seedOf(baseOf(member)) !== seedOf(next) ||
@@ -193,7 +216,10 @@ export function updated(
   })
 }
 
-/** The system disks and the spec of before. Data disks stay, and so does what the site has changed since. */
+/**
+ * Plans a rollback to the system disks and the spec from before the update. Data disks are kept, and so are the local
+ * changes that were made since the update.
+ */
 export function returned(site: SiteState, placed: Placed, id: string): Outcome<Entry> {
   const { before, ...member } = placed.member
   if (before === undefined) return ok(settled(member, 'stuck'))
@@ -203,16 +229,16 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   const replace = member.has.replace.filter(
     (slot) => isSystem(member, own, slot) && isSystem(member, old, slot),
   )
-  // No update removes a disk, so one that the VM lacks was removed at the site, and stays so.
+  // Updates never remove a disk. A disk that the VM lacks was thus removed at the site, and the rollback leaves it out.
   const remaining = slotted(old).filter(({ slot }) => diskIn(own, slot))
-  // A disc is changed by its source.
+  // The medium of a CD-ROM drive is changed through `source`, so the rollback supplies the old source.
   const discs = remaining.map((disk) =>
     disk.media === 'cdrom' ? { source: diskIn(oldBase, disk.slot)?.source, ...disk } : disk,
   )
   const outcome = merged(member, own, { ...old, disks: discs }, replace, [])
   if (!outcome.ok) return outcome
   const { spec } = outcome.value
-  // Others may have taken the room that the revision has given up.
+  // Other VMs may have taken the CPUs or memory that the revision freed. The VM then keeps the smaller size.
   const smaller = whyNoFit(site, { ...vm, spec: writeSpec(spec) }) && {
     cpus: Math.min(spec.cpus, own.cpus),
     memoryMiB: Math.min(spec.memoryMiB, own.memoryMiB),
@@ -240,7 +266,7 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   })
 }
 
-/** The disks as a revision ships them, by slot. It ships none for a VM that was adopted, which gives gaps. */
+/** Returns the disks as a revision ships them, indexed by slot. An adopted VM has no such disks, so its slots are gaps. */
 export const pristineDisks = (base: VmSpec): DiskImage[] =>
   Array.from({ length: slotCount(slotted(base)) }, (_, slot) => {
     const { sizeMiB = 0, source } = diskIn(base, slot) ?? {}
@@ -248,7 +274,10 @@ export const pristineDisks = (base: VmSpec): DiskImage[] =>
     return { image: source.image, bytes: Math.max(source.bytes, sizeMiB * MIB) }
   })
 
-/** The way back without its snapshot, which only an earlier host has. Undefined if it needs none. */
+/**
+ * Plans a rollback to the revision's original images, for the case that only an earlier host of the VM has the
+ * snapshot. Returns `undefined` if the rollback does not depend on a snapshot.
+ */
 export function returnedAfresh({ member, vm }: Placed, id: string): Entry | undefined {
   const { renewal } = vm
   if (renewal === undefined) return undefined
@@ -260,7 +289,10 @@ export function returnedAfresh({ member, vm }: Placed, id: string): Entry | unde
   return { change: { ...unchanged(vm), renewal: { ...renewal, id, disks } } }
 }
 
-/** Stops a VM that the count does not need, or starts it again. One that an operator has stopped stays off. */
+/**
+ * Stops a VM when the fleet scales down, or starts it when the fleet scales up. A VM that an operator has stopped stays
+ * off.
+ */
 export function spared(placed: Placed, isSpare: boolean): Entry {
   const { member, vm } = placed
   const runs = vm.wanted === 'running' || (!isSpare && wasToRun(placed))
@@ -270,12 +302,15 @@ export function spared(placed: Placed, isSpare: boolean): Entry {
   }
 }
 
-/** Whether a restore has given it the system disk of another revision, which no update is going to replace. */
+/** Returns whether a restore has given the VM a system disk of another revision, with no update pending to replace it. */
 export const isRestored = ({ member, vm }: Placed): boolean =>
   member.has.digest !== '' &&
   member.has.replace.some((slot) => diskIn(specOf(vm), slot)?.image !== diskIn(baseOf(member), slot)?.image)
 
-/** Back to the files, as `vm set` would do it. A system disk that was restored is replaced by the next update. */
+/**
+ * Reverts the VM's local changes to the values of the fleet's files, as `vm set` would. A restored system disk is
+ * replaced by the next update.
+ */
 export function reset(placed: Placed): Outcome<Entry> {
   const { member, vm } = placed
   const [own, base] = [specOf(vm), baseOf(member)]
@@ -284,7 +319,7 @@ export function reset(placed: Placed): Outcome<Entry> {
   if (!outcome.ok) return outcome
   const { dropped, noted, spec } = outcome.value
   const has = { ...member.has, ...(isRestored(placed) && { digest: '' }) }
-  // Otherwise the way back from an update in progress would bring the changes back.
+  // The rollback target is reset too. Otherwise a rollback of the update in progress would restore the local changes.
   const before = member.before && {
     ...member.before,
     spec: writeSpec(
@@ -298,7 +333,10 @@ export function reset(placed: Placed): Outcome<Entry> {
   })
 }
 
-/** @param like Gives the layout and the CPU, where the files name none. */
+/**
+ * Builds the spec of the VM with this index from the site's rendered revision.
+ * @param like Supplies the machine layout and the CPU model if the fleet's files name none.
+ */
 function specFrom(
   { images, spec }: Terms,
   index: number,
@@ -311,7 +349,7 @@ function specFrom(
     return attached({ ...disk, ...(source && { source }) }, { image: () => source ?? GAP, volume })
   })
   const { cpuModel = like?.cpuModel ?? BASE_MODEL, machine = like?.machine, ...rest } = spec
-  // Layout 1 is stored as no key.
+  // A stored spec leaves out the key `machine` for layout 1.
   return { ...rest, name: nameOf(spec.name, index), cpuModel, disks, ...((machine ?? 1) > 1 && { machine }) }
 }
 
@@ -331,7 +369,7 @@ function editionOf(
   }
 }
 
-/** What cloud-init gets besides the user data. */
+/** Serializes the parts of the cloud-init seed other than the user data, for comparison. */
 const seedOf = ({ cloudInit, nics }: VmSpec): string =>
   JSON.stringify([
     cloudInit?.metaData,

@@ -1,8 +1,14 @@
-/** Which revision the mesh offers a site. It follows from the state alone, so a site that was away skips all that came in between. Pure. */
+/**
+ * Chooses the revision that the mesh offers to a site. The choice is a pure function of the current state, so a site
+ * that was offline skips all revisions in between.
+ */
 import { candidateOf, type ListedRevision, type MeshFleet, stableOf } from '../../../state/mesh-fleets.ts'
 import type { Head } from '../../../state/site-fleets.ts'
 
-/** Undefined: the site keeps its target. @param wave That of the site in the candidate. */
+/**
+ * Returns the revision that the site should target, or `undefined` if the site keeps its target.
+ * @param wave The site's wave in the candidate revision.
+ */
 export function offered(
   fleet: MeshFleet,
   wave: number | undefined,
@@ -14,7 +20,8 @@ export function offered(
   const next = candidate && (isOpen || candidate === own) ? candidate : stable
   if (next === undefined || next.number < floor) return undefined
   if (next.number >= (target?.revision ?? 0)) return next
-  // A recovered log may lack the target. And the site does not go back only to go on again with its next wave.
+  // The site keeps its newer target in two cases. A recovered mesh log may have lost the target. Or the target is
+  // superseded, and the site would roll back only to update again when its next wave opens.
   const isLost = own === undefined && (target?.revision ?? 0) > (fleet.revisions.at(-1)?.number ?? 0)
   return isLost || (own?.end === 'superseded' && wave !== undefined) ? undefined : next
 }

@@ -1,4 +1,4 @@
-/** What an operator can order for a fleet at one site, and what a fleet forbids. Pure. */
+/** Plans the log entries for the orders that an operator can give to a fleet at one site. The functions are pure. */
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { projectOf } from '../../../state/projects.ts'
 import { fleetOfVm, type SiteFleet } from '../../../state/site-fleets.ts'
@@ -18,7 +18,10 @@ import {
 } from './members.ts'
 import { placedIn } from '../../../state/fleet-vms.ts'
 
-/** The next entry, until there is none. `isFirst`: the order has made none so far. */
+/**
+ * Returns the next log entry of an order, or `undefined` when the order is complete. `isFirst` is true if the order has
+ * produced no entry yet.
+ */
 export type Order = (
   site: SiteState,
   fleet: SiteFleet,
@@ -48,7 +51,8 @@ export const ORDERS = {
     const stuck = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
     if (stuck !== undefined) return ok({ member: { ...stuck, phase: 'checking' } })
     if (head.isHeld || last) return ok({ head: { ...head, isHeld: false } })
-    // Nothing else is left to try. Its way back may have led to a broken system, as when a recovered log has lost an update.
+    // As the last resort, a stuck VM gets new system disks. Its rollback may have led to a broken system, for example
+    // when a recovered log has lost an update.
     const broken = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest !== '')
     if (!isFirst || broken === undefined) return ok(undefined)
     return ok({ member: { ...broken, has: { ...broken.has, digest: '', userDataDigest: '' } } })

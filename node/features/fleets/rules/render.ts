@@ -1,5 +1,6 @@
 /**
- * Makes a site's terms of a template and the site's row. `apply` does it for every row, and each site for its own.
+ * Renders a fleet's template with one row of its table of sites, which gives the settings of that site (`Terms`).
+ * `apply` renders every row, and each site renders its own row.
  *
  * Invariant: a cell is one value. It is never searched for placeholders, and never parsed as YAML or by a shell.
  */
@@ -29,7 +30,7 @@ import { lacksChangesDisk } from '../../../vm/container-spec.ts'
 type Values = SiteRow['values']
 type Refuse = (path: Path, why: string) => void
 
-/** A template with the values of one site. Its spec has the names of images, and the placeholders of secrets. */
+/** A template filled with the values of one site. Its spec still has image names and the placeholders of secrets. */
 export type Rendered = FleetKeys & { readonly spec: NewSpec; readonly timeZone: string | undefined }
 
 export function termsOf(
@@ -61,7 +62,7 @@ export function termsOf(
   const userDataDigest = digestOf([cloudInit?.userData, versions])
   const [hours, window] = [count.hours, update.window].map((text) => parseHours(text ?? ''))
   return ok({
-    // As it is stored: a key that a later version adds with a default changes no digest.
+    // The spec is hashed in its stored form, so that a key with a default that a later version adds changes no digest.
     digest: digestOf([JSON.parse(writeSpec(spec as VmSpec)), userDataDigest]),
     userDataDigest,
     spec: sealedSpec(spec, row.sealed),
@@ -82,7 +83,10 @@ export function termsOf(
   })
 }
 
-/** A container's changes go with its image. Those of a system container are its data, unless the template says otherwise. */
+/**
+ * Returns the slots of the system disks, which an update replaces. The disk with a container's changes is replaced
+ * together with its image. The changes of a system container count as data, unless the template says otherwise.
+ */
 export function systemSlots(written: FleetKeys['vm']['disks'], spec: NewSpec): number[] {
   const slots = written.flatMap(({ replace, sidecar }, slot) =>
     replace === true || sidecar !== undefined ? [slot] : [],
@@ -103,7 +107,7 @@ export const sealedSpec = ({ cloudInit, ...spec }: NewSpec, sealed: string | und
 
 const imageNamesIn = ({ disks }: NewSpec): string[] => [...new Set(disks.flatMap(({ image }) => image ?? []))]
 
-/** The cells of a row, with defaults for the empty ones. */
+/** Returns the cells of a row, with defaults in place of empty cells. */
 export function withDefaults(defaults: unknown, cells: Values): Values {
   const others = Object.entries(isMap(defaults) ? defaults : {}).map(([column, value]) => [
     columnKey(column),
@@ -115,7 +119,7 @@ export function withDefaults(defaults: unknown, cells: Values): Values {
   ]) as Values
 }
 
-/** A schema that reads a template for one row. `sites` is not read. */
+/** Returns a schema that renders a template for one row. The schema ignores the key `sites`. */
 export const renderer = (cells: Values): z.ZodType<Rendered> =>
   withCells(cells, fleetKeys).transform((keys, context) => completed(keys, cells, refuser(context)))
 
@@ -165,7 +169,8 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
     for (const key of ['address', 'address6', 'mac'] as const)
       if (count.max > 1 && card[key] !== undefined)
         refuse(['vm', 'nics', at, key], `${count.max} VMs cannot share it: leave it out, or set count to 1`)
-  // The disks of a template go by position, and a later revision may add some.
+  // The kernel takes the last slot, because a template's disks get slots by position and a later revision may add
+  // disks.
   return { ...keys, spec: withKernel(spec.value, { slot: DISKS_MAX - 1 }), timeZone }
 }
 
@@ -177,7 +182,7 @@ type Scope = {
   readonly refuse: Refuse
 }
 
-/** Keys that take no placeholder in a text of some form. */
+/** The keys that refuse placeholders. A rule applies if both the key and its text match. */
 const FIXED: readonly (readonly [key: RegExp, text: RegExp, why: string])[] = [
   [
     /^(fleet|project|defaults|escrow|update\.(waves|maxFailed))\b|\.\d+\.replace$/,
@@ -191,7 +196,10 @@ const FIXED: readonly (readonly [key: RegExp, text: RegExp, why: string])[] = [
   ],
 ]
 
-/** Undefined for a placeholder whose value is empty: its key or item is left out. */
+/**
+ * Fills in the placeholders of a value, recursively. Returns `undefined` for a placeholder whose value is empty, so
+ * that its key or list item is left out.
+ */
 function filled(value: unknown, path: Path, scope: Scope): unknown {
   if (path.at(-1) === 'exec' && Array.isArray(value) && hasPlaceholder(scriptOfCommand(value)))
     scope.refuse(path, 'a shell would parse the value: pass it as an argument after the script')
@@ -229,7 +237,7 @@ function filledText(
   hasSecrets: boolean,
   refuse: (why: string) => string,
 ): string {
-  /** Texts at even places, and between them the placeholders of secrets. */
+  /** The pieces of the result: plain text at even indexes, and the placeholders of secrets at odd indexes. */
   const parts = ['']
   let copied = 0
   for (const { 0: whole, 1: escape, 2: kind, 3: name = '', 4: end, index } of text.matchAll(PLACEHOLDER)) {
@@ -254,10 +262,13 @@ function filledText(
   return parts.map((part, at) => (hasSecrets && at % 2 === 0 ? escapeSecrets(part) : part)).join('')
 }
 
-/** A text that is not of the type of its key stays text, and the schema refuses it. */
+/**
+ * Converts a text to the type of its key. A text that cannot be converted is returned as it is, and the schema refuses
+ * it.
+ */
 function typed(text: string, schema: ReturnType<typeof schemaAt>): unknown {
   const type = schema?._zod.def.type
-  // 1.000 may be a thousand.
+  // At most two decimals are accepted, because 1.000 may mean a thousand.
   if ((type === 'number' || type === 'literal') && /^-?\d+([.,]\d\d?)?$/.test(text))
     return Number(text.replace(',', '.'))
   if (type === 'boolean' && /^(true|yes|on|1)$/i.test(text)) return true
@@ -265,6 +276,6 @@ function typed(text: string, schema: ReturnType<typeof schemaAt>): unknown {
   return text === '' ? undefined : text
 }
 
-/** By their names in a spec. */
+/** Translates a template's locked keys to their names in a stored spec. */
 export const lockedKeys = (locked: readonly string[]): string[] =>
   locked.map((key) => (key === 'memory' ? 'memoryMiB' : key))

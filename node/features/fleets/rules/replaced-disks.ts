@@ -1,17 +1,18 @@
 /**
- * What a fleet does after a transition has given its VM other disks (node/state/site-commands/transitions.ts). Pure.
+ * Decides what a fleet does after a restore or failover has replaced the disks of its VM
+ * (node/state/site-commands/transitions.ts). The functions are pure.
  *
- *   the disks are of     after                            the fleet
- *   its revision         anything                         goes on; a bake begins again
- *   another one          a restore, during the checks     counts the revision as failed, and leaves the disks alone
- *   another one          a restore, at another time       counts that as a change of the site
- *   one that has failed  a failover                       goes back again
- *   a later or unknown   a failover, during a rollout     goes back too
- *   another one          a failover                       updates the VM again
+ *   the disks belong to     after                            the fleet
+ *   the VM's revision       anything                         continues; the bake time starts again
+ *   another revision        a restore, during the checks     counts the revision as failed, and leaves the disks alone
+ *   another revision        a restore, at another time       counts the restore as a local change
+ *   a failed revision       a failover                       rolls back again
+ *   a later or unknown one  a failover, during a rollout     rolls back too
+ *   another revision        a failover                       updates the VM again
  *
  * A recovery of the site's log during the checks counts as a failover to unknown disks (`voidTrials`).
  *
- * Invariant: only disks of a revision pass its checks.
+ * Invariant: a revision passes its checks only with disks of that revision.
  */
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
 import type { Head, Member } from '../../../state/site-fleets.ts'
@@ -35,7 +36,7 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const actual = describing(member, was, own, revision ?? UNKNOWN_REVISION)
   if (phase === 'checking' || phase === 'baking') {
     const entry = withoutUpdate(site, { member: actual, vm }, id)
-    // The disks need not be those from before the update. So the next step compares them with that revision.
+    // The new disks need not belong to the revision from before the update, so the next step compares them with it.
     const again = { isRestore, ...(revision && { revision }) }
     if (!isRestore) return { ...entry, ...(entry.member && { member: { ...entry.member, replaced: again } }) }
     const why = `${vm.name} was restored to an earlier state before it had passed its checks`
@@ -44,10 +45,11 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   if (isRestore) return { member }
   const disks = pristineDisks(baseOf(member))
   const mayReturn = !head.isHeld && has.replace.every((slot) => !isGap(disks[slot]))
-  // A revision that has failed must not run until the next update, and none begins while it is the target.
+  // A failed revision is rolled back. It must not keep running until the next update, and no update begins while it is
+  // the target.
   const hasFailed =
     head.failed !== undefined && [head.target?.revision, revision?.number].includes(head.failed.revision)
-  // Disks that may never have passed their checks must not become the way back from a candidate.
+  // Disks that may never have passed their checks must not become the rollback target of a candidate revision.
   const isUntried = head.target?.isProven === false && (!revision?.number || revision.number > has.revision)
   if (mayReturn && (hasFailed || isUntried)) {
     const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
@@ -57,7 +59,10 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   return settled(actual, 'done')
 }
 
-/** Numbers alone do not tell: a revision may leave disks and hardware as they are. Points of earlier versions have no revision. */
+/**
+ * Returns whether the VM's new disks match the member's revision. Revision numbers alone do not decide, because a
+ * revision may leave disks and hardware unchanged. Recovery points made by older releases record no revision.
+ */
 function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revision?: DiskRevision): boolean {
   return (
     has.replace.every((slot) => diskIn(was, slot)?.image === diskIn(own, slot)?.image) &&
@@ -66,7 +71,10 @@ function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revisio
   )
 }
 
-/** The member with an edition that says what the VM has. What the transition has changed is no change of the site. */
+/**
+ * Returns the member with `has` set to the revision and disks that the VM actually has. The effects of the restore or
+ * failover thus do not count as local changes.
+ */
 function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevision): Member {
   const { before, has } = member
   const base = baseOf(member)
@@ -75,7 +83,8 @@ function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevi
     const [earlier, present] = [diskIn(was, disk.slot), diskIn(own, disk.slot)]
     if (present === undefined) return earlier === undefined ? disk : []
     if (present.image === earlier?.image) return disk
-    // The spec lacks the source of a disk with which the VM was created, and a later way back may need it.
+    // The spec lacks the source of a disk with which the VM was created. It is copied from the rollback target, because
+    // a later rollback may need it.
     const former = before && diskIn(baseOf({ has: before.had }), disk.slot)
     return former?.source && former.image === present.image ? { source: former.source, ...present } : present
   })
@@ -91,7 +100,7 @@ function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevi
   }
 }
 
-/** Takes back the rest of an update whose disks are gone, such as its health checks. The guest keeps running. */
+/** Reverts the remaining effects of an update whose disks are gone, such as its health checks. The guest keeps running. */
 function withoutUpdate(site: SiteState, placed: Placed, id: string): Entry {
   const back = returned(site, placed, id)
   const { change, member } = back.ok ? back.value : {}
@@ -99,7 +108,7 @@ function withoutUpdate(site: SiteState, placed: Placed, id: string): Entry {
   const own = specOf(placed.vm)
   const { disks, removedDisks } = own
   const earlier = { ...specOf({ spec: change.spec }), disks, removedDisks }
-  // Memory from a snapshot fits only the hardware of that time.
+  // Memory from a snapshot fits only the hardware that the VM had at the snapshot, so that hardware is kept.
   const spec = placed.vm.origin?.memory ? restoredSpec(earlier, own) : earlier
   return { ...settled(member, 'done'), change: { ...unchanged(placed.vm), spec: writeSpec(spec) } }
 }

@@ -1,4 +1,4 @@
-/** A revision as the swarm carries it: JSON, with its signature beside it. */
+/** Reads and writes the file in which the swarm distributes a revision: JSON that holds the revision and its signature. */
 import { failureOf } from '../../../../protocols/errors.ts'
 import { revisionNumber } from '../../../../protocols/fleets.ts'
 import { imageId, name } from '../../../../protocols/ids.ts'
@@ -17,14 +17,14 @@ import type { Revision } from './revision.ts'
 
 export type RevisionFile = { readonly revision: Revision; readonly signature?: string | undefined }
 
-/** Columns of a table, and keys of a template. */
+/** The most columns in a table of sites, and the most keys in a template. */
 const KEYS_MAX = 1_024
 
 const anyText = text(REVISION_BYTES_MAX, 0)
 const size = integer(0, IMAGE_BYTES_MAX)
 const wave = optional(integer(1, WAVES_MAX))
 
-/** `termsOf` checks the template. */
+/** The shape of a revision. It accepts any template, because `termsOf` validates the template. */
 const shape: Shape<Revision> = record({
   mesh: text(26),
   fleet: name,

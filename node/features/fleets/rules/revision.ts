@@ -1,9 +1,12 @@
-/** A revision of a fleet: its template and table at one `apply`. It never changes. And what it means for one site, its *terms*. */
+/**
+ * Defines a revision of a fleet, which is the immutable template and table of sites from one `apply`. `Terms` is a
+ * revision rendered for one site.
+ */
 import type { ImageId } from '../../../../protocols/ids.ts'
 import type { NewSpec } from '../../../vm/spec.ts'
 import type { ContainerImage } from '../../../../storage/images/container-settings.ts'
 
-/** Minutes from midnight. */
+/** A daily time range, in minutes from midnight. */
 type Hours = { readonly from: number; readonly until: number }
 
 export type FleetImage = {
@@ -14,11 +17,14 @@ export type FleetImage = {
 }
 
 export type SiteRow = {
-  /** The cells of its row, by column. */
+  /** The cells of the site's row, keyed by column. */
   readonly values: Readonly<Record<string, string>>
-  /** Absent: its terms are those of the stable revision, so it has nothing to prove. */
+  /**
+   * The site's wave in the rollout. It is absent if the site's settings equal those of the stable revision, so that the
+   * site has nothing to test.
+   */
   readonly wave?: number
-  /** Its secrets, which only its hosts can open. */
+  /** The site's secrets, encrypted so that only its hosts can read them. */
   readonly sealed?: string
 }
 
@@ -29,44 +35,59 @@ export type Revision = {
   readonly number: number
   /** The fleet's document, with its placeholders, and without `sites`. */
   readonly template: Readonly<Record<string, unknown>>
-  /** By the names that the template has for them. */
+  /** The images, keyed by the names that the template uses for them. */
   readonly images: Readonly<Record<string, FleetImage>>
-  /** By the name of the site. */
+  /** The rows of the table, keyed by site name. */
   readonly sites: Readonly<Record<string, SiteRow>>
-  /** Sites that are to stop their VMs. Later revisions repeat them, for a site that is away. */
+  /** The sites that must stop their VMs. Later revisions repeat these sites, in case one of them is offline. */
   readonly pruned: Readonly<Record<string, Pick<SiteRow, 'wave'>>>
   readonly waves: number
-  /** A count, or a share of the opened sites. Absent: 0. */
+  /** The number of sites that may fail, or their share of the sites in open waves. The default is 0. */
   readonly maxFailed?: string
-  /** Of a rollback: the revision whose content it has. */
+  /** In a rollback, the number of the revision whose content this revision repeats. */
   readonly restores?: number
-  /** Of a fleet of hosts: when it was signed, and later than the revisions before it. */
+  /**
+   * In a fleet of hosts, the time at which the revision was signed. It is later than the times of all earlier
+   * revisions.
+   */
   readonly madeMs?: number
 }
 
 export type Terms = {
-  /** Of all that makes the VM: spec, images, user data, and the versions of its secrets. Sealing them again does not change it. */
+  /**
+   * The hash of everything that defines the VM: spec, images, user data, and the versions of its secrets. Encrypting
+   * the secrets again does not change the hash.
+   */
   readonly digest: string
-  /** Of the user data and the versions of its secrets alone. */
+  /** The hash of only the user data and the versions of its secrets. */
   readonly userDataDigest: string
-  /** It has the fleet's name and project, ids for images, and the sealed secrets in its user data. A disk's slot is its position. */
+  /**
+   * The VM's spec, with the fleet's name and project, image ids in place of names, and the sealed secrets in its user
+   * data. A disk's slot is its position in the list.
+   */
   readonly spec: NewSpec
   readonly images: readonly FleetImage[]
-  /** The slots of its system disks. */
+  /** The slots of the system disks, which an update replaces. */
   readonly replace: readonly number[]
-  /** Keys of a stored spec. */
+  /** The keys that cannot be changed at the site, named as in a stored spec. */
   readonly locked: readonly string[]
-  /** Within `hours` the load decides, or without `cpu` it is `max`. Outside them it is `min`. `cpu`: a share of 1. */
+  /**
+   * The number of VMs that should run. Outside `hours` it is `min`. Within `hours` the load decides if `cpu` is set,
+   * and otherwise the number is `max`. `cpu` is the load threshold, from 0 to 1.
+   */
   readonly count: {
     readonly min: number
     readonly max: number
     readonly cpu?: number
     readonly hours?: Hours
   }
-  /** Absent: that of the site's hosts. */
+  /** The site's time zone. The default is the time zone of the site's hosts. */
   readonly timeZone?: string
   readonly window?: Hours
-  /** As in `vm move --check`; `mesh`: the site reaches the mesh's leader. */
+  /**
+   * The checks of an update, written as for `vm move --check`. The check `mesh` passes if the site reaches the mesh's
+   * leader.
+   */
   readonly checks: readonly string[]
   readonly deadlineMs: number
   readonly bakeMs: number

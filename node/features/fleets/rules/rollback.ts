@@ -1,4 +1,7 @@
-/** What a rollback does. The command applies these rules too: for its question, to sign, and with an older peer. */
+/**
+ * Decides what a fleet rollback does. The command line applies these rules too: for its confirmation prompt, to sign
+ * the revision, and when it talks to a peer of an older release.
+ */
 import { refuse } from '../../../../protocols/outcome.ts'
 import type { RevisionView } from '../../../rpc/operations/rollouts.ts'
 import type { Revision } from './revision.ts'
@@ -7,7 +10,7 @@ import type { Draft } from './waves.ts'
 export const isWithdrawal = (base: { candidate: number; stable: number }, to = base.stable): boolean =>
   base.candidate !== 0 && to === base.stable
 
-/** The revision whose content is published again. */
+/** Returns the number of the revision whose content the rollback publishes again. */
 export function targetOf(name: string, history: readonly RevisionView[], to: number | undefined): number {
   const earlier = history.filter(({ state }) => state === 'stable')
   const stable = earlier.pop()
@@ -21,10 +24,10 @@ export function targetOf(name: string, history: readonly RevisionView[], to: num
       ? to
       : usage(`${name} has no revision ${to} that was stable`)
   }
-  // The operator may not know that the leader was faster.
+  // The leader may have withdrawn the revision without the operator knowing, so going further back needs `--to`.
   if (newest?.state === 'withdrawn')
     usage(`revision ${newest.revision} is withdrawn already; to go back further, name a revision with --to`)
-  // A second rollback goes further back, and not to the revision that the first one has left.
+  // A second rollback goes further back. It must not return to the revision that the first rollback abandoned.
   const originOf = ({ restores, revision }: RevisionView): number => restores ?? revision
   return (
     earlier.findLast((each) => stable && each.revision < originOf(stable))?.revision ??

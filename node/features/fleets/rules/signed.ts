@@ -1,9 +1,15 @@
-/** Checks what was signed without the site at hand: revisions and queued commands. A host that names no signers refuses nothing. */
+/**
+ * Verifies the signatures of revisions and queued commands, which are signed without contact to the site. A host with
+ * no configured signers accepts everything.
+ */
 import type { Failure } from '../../../../protocols/errors.ts'
 import { type Purpose, whyUnsigned } from '../../../../protocols/signatures.ts'
 import type { NodeConfig } from '../../../base/config/node-config.ts'
 
-/** The caller checks all that the value says besides its mesh, and that it is used once. */
+/**
+ * Returns a failure if the value lacks a valid signature for this mesh. The caller must check all other fields of the
+ * value, and that the value is used only once.
+ */
 export function refusesUnsigned(
   { identity, signers = [] }: Pick<NodeConfig, 'identity' | 'signers'>,
   what: string,

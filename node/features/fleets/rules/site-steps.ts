@@ -1,10 +1,11 @@
 /**
- * What a site's leader does next for one fleet, and what it reports. Pure: node/features/fleets/site-fleet.ts performs the steps, and asks again.
+ * Decides what a site's leader does next for one fleet, and what it reports. The functions are pure:
+ * node/features/fleets/site-fleet.ts performs the steps, and asks again.
  *
  *   fetch the images ─▶ wait for the hours ─▶ a candidate: ask the mesh ─▶ make a recovery point ─▶ one entry (members.ts) ─▶ checks
  *
- * Invariants: one VM is down at a time. A candidate begins only right after the mesh has confirmed it. What has failed is not tried again
- * unasked. Nothing deletes a VM.
+ * Invariants: one VM is down at a time. A candidate begins only right after the mesh has confirmed it. A failed
+ * revision is retried only at an operator's request. Nothing deletes a VM.
  */
 import type { DiskState } from '../../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
@@ -40,17 +41,23 @@ import { specOf } from '../../../vm/stored-spec.ts'
 import { isUnder } from '../../../vm/spec-paths.ts'
 import { type Placed, placedIn } from '../../../state/fleet-vms.ts'
 
-/** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
+/**
+ * The results of a VM's checks under its current revision. Time in which its host did not answer counts as neither
+ * failing nor passing.
+ */
 export type Trial = {
-  /** In all. */
+  /** The total time for which the checks have failed. */
   readonly failingMs: number
-  /** Without a break; undefined while they do not pass. */
+  /** The time for which the checks have passed without a break, or `undefined` while they do not pass. */
   readonly passingMs: number | undefined
   readonly why: string
-  /** The renewal that its host has carried out, and the disks of its snapshot. */
+  /**
+   * The id of the renewal (the restart with new disks or hardware) that the VM's host has completed. `saved` holds the
+   * disks of the snapshot that the host took for it.
+   */
   readonly renewed?: string | undefined
   readonly saved?: DiskState | undefined
-  /** The renewal whose images its host has failed to download. */
+  /** The id of the renewal whose images the VM's host has failed to download. */
   readonly unfetched?: string | undefined
 }
 
@@ -59,18 +66,18 @@ export type Facts = {
   readonly siteName: string
   readonly time: () => WallTime
   readonly newId: () => string
-  /** The mesh offers another revision than the target. */
+  /** Whether the mesh offers a revision other than the site's target. */
   readonly isOutdated: boolean
-  /** A moment ago the mesh's leader had the target open for this site. */
+  /** Whether the mesh's leader has just confirmed that this site may begin its target revision. */
   readonly isConfirmed: boolean
   readonly isPaused: boolean
-  /** The site's log can keep for how long checks have failed. */
+  /** Whether the feature level of the site's log allows storing how long checks have failed. */
   readonly keepsTrials: boolean
   readonly loads: readonly number[]
-  /** Without a host: one that may get a new VM. */
+  /** Returns whether a host has the target's images. `undefined` stands for a host that may get a new VM. */
   hasImages(host: PeerId | undefined): boolean
   pointOf(vm: SiteVm): DiskState | undefined
-  /** For how long a guest that the fleet has stopped was seen to run on; undefined once it is off. */
+  /** Returns how long a guest has kept running since the fleet stopped it, or `undefined` once the guest is off. */
   lingerMs(vm: SiteVm): number | undefined
   trialOf(member: Member): Trial | undefined
 }
@@ -91,12 +98,15 @@ type Scene = {
   readonly facts: Facts
 }
 
-/** A new leader loses at most this much of a deadline. Each step is an entry, which also goes to the copies at other sites. */
+/**
+ * Returns the interval at which the time of failing checks is committed. A new leader loses at most this much of that
+ * time. Each commit costs a log entry, which also goes to the log copies at other sites.
+ */
 const trialStepMs = (deadlineMs: number): number => Math.max(5_000, deadlineMs / 60)
 
 const commit = (entry: Entry): Step => ({ kind: 'commit', entry })
 
-/** `upkeep` goes on whatever holds up the `update`. */
+/** Returns the fleet's next steps and the site's report. The `upkeep` steps run even while the `update` is blocked. */
 export function stepsOf(
   site: SiteState,
   fleet: SiteFleet,
@@ -129,7 +139,10 @@ export function stepsOf(
   return { upkeep, update: count === head.count ? step : undefined, report }
 }
 
-/** A hold, or the wait for the next revision, must not hide a VM that may not work. */
+/**
+ * Returns a note for the report about a VM that has not passed its checks. The states `held` and `waiting` must not
+ * hide a VM that may be broken.
+ */
 function whyUnproven({ state }: Progress, counted: readonly Placed[]): { why: string } | undefined {
   if (state !== 'held' && state !== 'waiting') return undefined
   const found = counted.find(
@@ -155,7 +168,8 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
   if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
     return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
-  // Its staff may repair a VM that is stuck. A hold also keeps the way back from undoing their work.
+  // A stuck VM is still checked, because the site's staff may repair it. A hold stops the checks, which also keeps a
+  // rollback from undoing a repair.
   if (
     vm.renewal === undefined &&
     (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
@@ -189,7 +203,10 @@ function wayBack({ facts, site }: Scene, placed: Placed): Entry {
   return back.ok ? back.value : settled(placed.member, 'stuck')
 }
 
-/** A later candidate that makes the same VM is a request to try again. */
+/**
+ * Returns whether the target has already failed at this site. A later candidate that produces the same VM counts as a
+ * request to retry.
+ */
 const hasFailed = ({ failed, target }: Head, { digest, revision }: Target): boolean =>
   failed?.digest === digest && (failed.revision === revision || target?.isProven === true)
 
@@ -225,7 +242,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   const same = counted.find((each) => !isBehind(each) && each.member.has.revision !== target.revision)
   if (same !== undefined) return { state: 'updating', step: commit(relabelled(same.member, target)) }
   if (all.some(isDown)) return { state: 'updating' }
-  // Those that run come first, because only they can show a fault.
+  // Running VMs are updated first, because only a running VM can reveal a fault of the revision.
   const behind = counted.filter(isBehind)
   const next = behind.find(isToRun) ?? behind[0]
   const work = next === undefined ? creating(scene, target) : updating(scene, target, next)
@@ -241,7 +258,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   return { state: 'current', ...note, step: returnable && commit(settled(returnable, 'done')) }
 }
 
-/** A VM with the name of a member that was deleted, such as one that came back from its backup. */
+/** Finds an adoptable VM that has the name of a deleted member, such as a VM that was restored from its backup. */
 function findOutsider({ fleet, site }: Scene, target: Target): SiteVm | undefined {
   const names = fleet.members
     .filter(({ index, phase, vm }) => index < target.count.max && phase !== 'released' && !site.vms[vm])
@@ -270,7 +287,10 @@ function updating(scene: Scene, target: Target, placed: Placed): Progress {
   return { state: 'updating', step: { kind: 'point', vm, spec: entry.value.change.spec ?? vm.spec } }
 }
 
-/** The member is in the log before its VM, so a new leader creates no second one. */
+/**
+ * Returns the next step in creating a missing VM. The member is committed before its VM, so that a new leader does not
+ * create a second VM.
+ */
 function creating(scene: Scene, target: Target): Progress | undefined {
   const { facts, fleet, site } = scene
   for (let index = 0; index < target.count.max; index++) {
@@ -292,7 +312,7 @@ function creating(scene: Scene, target: Target): Progress | undefined {
   return undefined
 }
 
-/** A VM that the site has changed is the site's own from then on. */
+/** Returns the next step in stopping the VMs of a pruned site. A VM with local changes is released to the site instead. */
 function pruning(scene: Scene, last: Target | undefined): Progress {
   const { all, facts, fleet, site } = scene
   const own = fleet.members.flatMap(({ phase, vm }) =>

@@ -12,15 +12,18 @@ import {
 } from '../../../base/typed-table.ts'
 import { columnKey } from './template.ts'
 
-/** Cells by `columnKey`. */
+/** The cells of one row, keyed by the `columnKey` of their header. */
 export type TableRow = ReadonlyMap<string, Cell>
 
-/** Headers of the column with the names of sites, by preference. */
+/** The accepted headers of the column with the site names, in order of preference. */
 const NAME_COLUMNS = ['name', 'site', 'sitename']
-/** A title and remarks may stand above the header. */
+/** The number of rows that are searched for the header, because a title and remarks may stand above it. */
 const HEADER_ROW_MAX = 50
 
-/** @param used Only these columns and `name` are returned. What the others hold does not matter. */
+/**
+ * Parses a table of sites into rows.
+ * @param used The columns to return besides `name`. The content of other columns is not checked.
+ */
 export function readSiteTable(
   bytes: Uint8Array,
   file: string,
@@ -29,7 +32,8 @@ export function readSiteTable(
   const fault = ({ column, line }: Omit<Cell, 'text'>, key: string, why: string): Outcome<never> =>
     failed({ code: 'SPEC_INVALID', file, line, column, key, why })
   const decoded = decodeText(bytes)
-  // Excel saves in the code page of its Windows, which the file does not name.
+  // Excel saves in the local Windows code page, which the file does not name. Such a file is read as UTF-8, and only
+  // damaged cells in used columns are refused.
   const text = `${typeof decoded === 'string' ? decoded : new TextDecoder().decode(bytes)}\n`.replaceAll(
     /\r\n?/g,
     '\n',
@@ -80,7 +84,7 @@ export function readSiteTable(
     for (const [key, cell] of cells) {
       const why = DAMAGED.find(([mark]) => mark.test(cell.text))?.[1]
       if (why !== undefined) return fault(cell, key, why)
-      // How exports keep a spreadsheet from dropping leading zeros.
+      // Exports write `="007"` to keep a spreadsheet from dropping leading zeros, so that form is unwrapped.
       cells.set(key, { ...cell, text: cell.text.replace(/^="(.*)"$/, '$1') })
     }
     rows.push(cells)
@@ -90,13 +94,16 @@ export function readSiteTable(
 
 const isHeader = (row: Row): boolean => row.some(({ text }) => NAME_COLUMNS.includes(columnKey(text)))
 
-/** `#17` in a first column that is not the name is a value. */
+/** Returns whether a row is a comment. A first cell such as `#17` is a value if another column holds a site name. */
 const isComment = (row: Row, nameAt: number): boolean =>
   NO_DATA.test(row[0]?.text ?? '') &&
   !FORMULA_ERROR.test(row[0]?.text ?? '') &&
   (nameAt === 0 || !row[nameAt]?.text)
 
-/** In any language: most end with ! or ?, and #N/A is short, with a stroke or dots, or one of a few words. LibreOffice also has Err:502. */
+/**
+ * Matches the error value of a formula in any language. Most errors end with ! or ?. Translations of #N/A are two
+ * letters with a slash or dots, or one of a few words. LibreOffice also writes errors such as Err:502.
+ */
 const FORMULA_ERROR =
   /^(#[¡¿]?[\p{Lu}\p{Lo}][\p{Lu}\p{Lo}\d/._ ]*[!?]|#\p{Lu}[/.]\p{Lu}\.?|#(NV|I\/T|HIÁNYZIK|SAKNAS|PUUTTUU|YOK|NEDOSTUPNÝ|NENÍ_K_DISPOZICI|GETTING_DATA)|(Err|Fehler|Erreur) ?:5\d\d|#{5,})$/u
 

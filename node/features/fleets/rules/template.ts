@@ -1,4 +1,4 @@
-/** The keys of a fleet's document, once the placeholders have the values of one site (render.ts). */
+/** Defines the schema of a fleet's document, after render.ts has filled the placeholders with the values of one site. */
 import { z } from 'zod'
 import {
   CHECK_LENGTH_MAX,
@@ -20,7 +20,7 @@ import { withSizeAlias } from '../../../vm/spec-size.ts'
 import { unplaced } from '../../../vm/spec.ts'
 import { withImpliedFirmware } from '../../../vm/hardware.ts'
 
-/** `Time Zone`, `time_zone` and `timezone` are one column. */
+/** Normalizes a column header, so that `Time Zone`, `time_zone` and `timezone` name the same column. */
 export const columnKey = (header: string): string =>
   header
     .normalize('NFKC')
@@ -99,7 +99,7 @@ const numberOrText = z.preprocess(
   z.string().max(128),
 )
 
-/** The same for all sites. */
+/** The keys of `update` that are the same for all sites. */
 const rollout = z.object({
   waves: z
     .array(numberOrText)
@@ -126,7 +126,7 @@ const update = {
 const bake = duration('0s', '30d').describe('for how long they then have to hold; 5m for a fleet of hosts')
 
 export const fleetKeys = z.strictObject({
-  // Its VMs have a number after it.
+  // The length limit leaves room for the number that is appended to the names of the fleet's VMs.
   fleet: plainName
     .max(NAME_LENGTH_MAX - `-${FLEET_COUNT_MAX}`.length)
     .describe('its name, and that of its first VM at each site'),
@@ -196,7 +196,7 @@ export const hostFleetKeys = fleetKeys.pick({ fleet: true, project: true, defaul
 export const rolloutOf = (template: Readonly<Record<string, unknown>>): Outcome<z.output<typeof rollout>> =>
   outcomeOf(checkValue(rollout, template['update'] ?? {}))
 
-/** For a template that is not read from a file. */
+/** Converts the result of validating a template to an outcome, for a template that is not read from a file. */
 export const outcomeOf = <T>(checked: Checked<T>): Outcome<T> =>
   'why' in checked
     ? failed({ code: 'USAGE', why: `${checked.path.join('.')}: ${checked.why}` })

@@ -1,4 +1,4 @@
-/** Makes the next revision of a draft: gives it its number, and each site whose VMs change a wave. */
+/** Turns a draft into the next revision: numbers the revision, and assigns a wave to each site whose VMs change. */
 import { FLEET_IMAGES_MAX } from '../../../../protocols/limits.ts'
 import { must, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
@@ -7,13 +7,16 @@ import { anyTermsOf } from './host-terms.ts'
 import type { Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, rolloutOf } from './template.ts'
 
-/** `prune`: sites that are to stop their VMs, besides those that earlier revisions have pruned. */
+/**
+ * A revision that has no number and no waves yet. `prune` lists the sites that must stop their VMs, besides the sites
+ * that earlier revisions have pruned.
+ */
 export type Draft = Pick<Revision, 'fleet' | 'images' | 'project' | 'restores' | 'sites' | 'template'> & {
   readonly prune?: readonly string[]
 }
 
 export type Published = {
-  /** As the operation `fleet.base` answers. */
+  /** The answer of the operation `fleet.base`. */
   readonly base: {
     readonly mesh: string
     readonly next: number
@@ -51,7 +54,7 @@ export function planRevision(
   const stopping = pruned
     .filter((name) => !Object.hasOwn(stable?.pruned ?? {}, name))
     .map((name) => ({ name, values: stable?.sites[name]?.values ?? {} }))
-  // A site that stops proves nothing about a new image, so it follows those that run it.
+  // A pruned site does not test a new image, so it comes after the first wave of sites that run the image.
   const planned = planWaves(waves, changed.length > 0 ? changed : stopping, new Set(base.available))
   if (changed.length > 0 && stopping.length > 0)
     (planned[Math.max(1, planned.length - 1)] ??= []).push(...stopping.map(({ name }) => name))
@@ -73,8 +76,9 @@ export function planRevision(
 }
 
 /**
- * The sites of each wave. A count or a share includes the waves before it. It takes only available sites, if there are any, because its wave
- * would wait for the others. Sites that are left over come last. No wave is empty.
+ * Returns the sites of each wave. A count or a share includes the earlier waves. It selects only available sites, if
+ * there are any, because the wave would have to wait for an unavailable site. Sites that are left over come last. No
+ * wave is empty.
  */
 export function planWaves(
   rules: readonly string[],
@@ -98,7 +102,10 @@ export function planWaves(
   return waves.filter((names) => names.length > 0)
 }
 
-/** A selector that fits no row is a mistake: a misspelt one would skip the pilots. */
+/**
+ * Returns the first mistake in `maxFailed` or `waves`. A selector that matches no row is a mistake, because a misspelt
+ * selector would skip the pilot sites.
+ */
 export function mistakeIn(
   { maxFailed, waves }: { readonly maxFailed: string; readonly waves: readonly string[] },
   rows: readonly Pick<SiteRow, 'values'>[],
@@ -125,6 +132,9 @@ function selectorOf(rule: string): (row: Pick<SiteRow, 'values'>) => boolean {
   return ({ values }) => Object.hasOwn(values, column) && values[column]?.toLowerCase() === value
 }
 
-/** A window and checks only say how an update is made. */
+/**
+ * Serializes the settings that affect a site's VMs. The window and the checks are left out, because they only control
+ * how an update is made.
+ */
 const effectOf = ({ count, digest, locked }: Partial<Terms>): string =>
   JSON.stringify([digest, count, locked])

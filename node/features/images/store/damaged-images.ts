@@ -18,11 +18,11 @@ type Ports = {
   readonly imageDamaged?: (image: ImageId) => void
 }
 
-/** What refers to the images of this peer. */
+/** The VMs, recovery points and names that refer to the images of this peer. */
 type Users = {
   /** The VMs of this host, with the images under their disks. */
   readonly vms: readonly { readonly id: string; readonly name: string; readonly images: readonly ImageId[] }[]
-  /** The points of each VM, the oldest first. */
+  /** The recovery points of all VMs, the oldest first for each VM. */
   readonly points: readonly Point[]
   readonly owners: Owners
   /** Returns the name of an image in the site's catalog, or an empty text. */
@@ -32,7 +32,7 @@ type Users = {
 export class DamagedImages {
   readonly #ports: Ports
   #damaged: Damaged = { chunks: [], lastFoundMs: 0 }
-  /** The images that were searched for these chunks. */
+  /** The images that have already been searched for the chunks in `#damaged`. */
   #searched: ReadonlySet<ImageId> = new Set()
   /** The size of each damaged image. */
   #images: ReadonlyMap<ImageId, number> = new Map()
@@ -41,7 +41,7 @@ export class DamagedImages {
     this.#ports = ports
   }
 
-  /** This count, `images` and `report` are as of the last `refresh`. */
+  /** The number of damaged chunks. Like `images` and `report`, it reflects the last `refresh`. */
   get chunkCount(): number {
     return this.#damaged.chunks.length
   }
@@ -50,13 +50,14 @@ export class DamagedImages {
     return this.#images
   }
 
-  /** Returns undefined while nothing needs a damaged image. */
+  /** Returns the VMs, recovery points and other users that need a damaged image, or `undefined` if there are none. */
   report(usersOf: () => Users): StoreDamage | undefined {
     if (this.#images.size === 0) return undefined
     const users = usersOf()
     const { points, vms } = users
     const isDamaged = (image: ImageId): boolean => this.#images.has(image)
-    // The image under a disk keeps the damage until the next merge, but a later point shows that the guest has overwritten it.
+    // A disk's base image stays damaged until the next merge. But an intact later recovery point shows that the guest
+    // has overwritten the damaged part, so the VM is not reported.
     const isOverwritten = (vm: string): boolean => {
       const newest = points.findLast(
         (point) =>
@@ -88,7 +89,10 @@ export class DamagedImages {
     }
   }
 
-  /** Asks the store again. While the damaged chunks stay the same, only new manifests are read. */
+  /**
+   * Gets the damaged chunks from the store, and finds the images that contain them. While the damaged chunks stay the
+   * same, only new manifests are read.
+   */
   *refresh(): Routine {
     const { chunks, imageDamaged, manifests } = this.#ports
     if (chunks.damaged === undefined) return
@@ -112,7 +116,7 @@ export class DamagedImages {
   }
 }
 
-/** Describes what needs an image, apart from the recovery points and the VMs of this host. */
+/** Describes the users of an image, apart from the recovery points and the VMs of this host. */
 function otherUsers(image: ImageId, { imageName, owners, vms }: Users): string[] {
   const named = imageName(image)
   const others = (owners.get(image) ?? []).flatMap((owner) => {

@@ -1,4 +1,7 @@
-/** The loops that keep the data of this host's disks once (`Upkeep` in node/drivers/disks.ts). */
+/**
+ * Defines the background loops that keep this host from storing the data of its disks twice (`Upkeep` in
+ * node/drivers/disks.ts).
+ */
 import { DISKS_HELD_ONCE } from '../../../../protocols/features.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { waitFor } from '../../../base/routine.ts'

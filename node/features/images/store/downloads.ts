@@ -16,17 +16,23 @@ type Wanted = {
     readonly image: ImageId
     readonly bytes: number
     readonly only?: 'manifest'
-    /** The same disk in an earlier point that this peer holds: only the differences are fetched and stored. */
+    /**
+     * The image of the same disk in an earlier recovery point that this peer holds. Only the differences are fetched
+     * and stored.
+     */
     readonly like?: ImageId | undefined
   }[]
-  /** Peers that hold them, which are asked first. */
+  /** The peers that are known to hold the images. They are asked first. */
   readonly holders?: readonly PeerId[]
   readonly bytesPerSecond?: number | undefined
-  /** A guest is off until they are here. */
+  /** Whether a guest stays off until the images have arrived. */
   readonly isUrgent?: boolean
   readonly purpose?: DownloadRequest['purpose']
   readonly lane?: DownloadRequest['lane']
-  /** With this it waits for a budget that is used up. Without, it fails with BUDGET_SPENT. */
+  /**
+   * With this callback, the download waits when a traffic budget is used up. Without it, the download fails with
+   * BUDGET_SPENT.
+   */
   readonly onWait?: OnWait | undefined
 }
 
@@ -38,7 +44,7 @@ export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cos
 
 export class Downloads {
   readonly #ports: SwarmPorts
-  /** It is never stopped, so that each pull reports its end. */
+  /** Runs the pulls. The runner is never stopped, so that every pull reports its end. */
   readonly #runner: Runner
   readonly #swarm: Swarm
   readonly #sources: () => readonly PeerId[]
@@ -64,7 +70,7 @@ export class Downloads {
     this.speeds = new LinkSpeeds(ports)
   }
 
-  /** Several images, one after the other. Their costs are added up. */
+  /** Downloads several images one after the other, and adds up their costs. */
   readonly pull: Pull = (wanted, onCost, done) => {
     const images = [...wanted.images]
     const controller = new AbortController()
@@ -107,7 +113,7 @@ export class Downloads {
     return cost
   }
 
-  /** One image, from `sources` first; with `exclusive` from no other peer. */
+  /** Downloads one image, asking `sources` first. With `exclusive`, no other peer is asked. */
   readonly download = (image: ImageId, terms: Terms, on: Callbacks): { cancel(): void } => {
     if (terms.onWait === undefined) return this.#attempt(image, terms, on)
     let counted = { dedupBytes: 0, compressedBytes: 0, wireBytes: 0 }
@@ -129,7 +135,8 @@ export class Downloads {
   }
 
   #attempt(image: ImageId, { sources, ...terms }: Terms, on: Callbacks): { cancel(): void } {
-    // A download waits for a budget only if a peer that it holds back is likely to have the image.
+    // Peers behind a used-up traffic budget make the download wait, so they are added only if they are likely to be
+    // needed for the image.
     const needsOtherSites =
       (sources.length === 0 || terms.onWait !== undefined) && this.#budgets.spent() !== undefined
     const isOther = (peer: PeerId): boolean =>
@@ -139,7 +146,7 @@ export class Downloads {
     let startedMs = clock.nowMs()
     const onBegin = (): void => void (startedMs = clock.nowMs())
     const done: DownloadRequest['done'] = (outcome) => {
-      // A limit says nothing about the link.
+      // A download with a bandwidth limit does not show the speed of the link, so it is not recorded.
       if (outcome.ok && terms.bytesPerSecond === undefined)
         this.speeds.note(outcome.value.report, clock.nowMs() - startedMs)
       on.done(outcome)
@@ -148,12 +155,12 @@ export class Downloads {
     return this.#swarm.download({ image, ...terms, ...peers, ...on, onBegin, done })
   }
 
-  /** Images that are being pulled as changes of earlier ones. */
+  /** Returns the images that are being pulled as differences from earlier images. */
   derived(): ImageId[] {
     return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
   }
 
-  /** The store has lost chunks of this image. */
+  /** Tells the swarm that the store has lost chunks of this image. */
   damaged(image: ImageId): void {
     this.#swarm.damaged(image)
   }
@@ -163,7 +170,10 @@ export class Downloads {
   }
 }
 
-/** `totalBytes` covers all images from the start, so it is not added. */
+/**
+ * Adds the progress of one image to the cost of a pull. `totalBytes` covers all images from the start, so it is not
+ * added.
+ */
 const addProgress = (cost: Cost, progress: Cost): Cost => ({
   ...addCosts(cost, { ...progress, fetchedBytes: fetchedBytesOf(progress) }),
   totalBytes: cost.totalBytes,

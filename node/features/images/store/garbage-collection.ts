@@ -1,7 +1,7 @@
 /**
  * Deletes chunks that no manifest and no unfinished import refers to. The chunk store runs one collection at a time, so
- * others wait. The daily collection takes hours: it is cancelled when another one waits, because an operator or a
- * download waits for that.
+ * further collections are queued. The daily collection takes hours. It is cancelled as soon as another collection is
+ * queued, because an operator or a download is waiting for the queued collection.
  */
 import { COLLECT_LIVE_MAX, PRUNE_BYTES_PER_SECOND } from '../../../../protocols/limits.ts'
 import type { ChunkNames } from '../../../../storage/images/chunk-names.ts'
@@ -13,11 +13,17 @@ import type { Done } from '../../../../protocols/outcome.ts'
 type Options = {
   readonly liveMax: number
   readonly bytesPerSecondMax: number
-  /** As of a Collection in storage/images/chunk-store.ts. */
+  /**
+   * Whether to also rewrite chunks with an old encryption key, and chunks in the files of deleted disks (`Collection`
+   * in storage/images/chunk-store.ts).
+   */
   readonly renew?: boolean
-  /** Ends with CANCELLED when another collection waits. */
+  /** Whether this collection ends with CANCELLED when another collection is queued. */
   readonly yields?: boolean
-  /** Only counts what would be deleted, if these images and unfinished imports did not exist. */
+  /**
+   * Makes the collection a dry run, which counts what would be deleted if these images and unfinished imports did not
+   * exist.
+   */
   readonly dryRunWithout?: ReadonlySet<string>
 }
 
@@ -31,7 +37,10 @@ export class GarbageCollection {
   readonly #ports: Ports
   readonly #waiting: (() => void)[] = []
   #running = false
-  /** An image was deleted, or `freeSpace` has failed, since the last background collection began (store-maintenance.ts). */
+  /**
+   * Whether an image was deleted, or `freeSpace` has failed, since the last background collection began
+   * (store-maintenance.ts).
+   */
   hasGarbage = false
 
   constructor(ports: Ports) {
@@ -55,7 +64,10 @@ export class GarbageCollection {
     else run()
   }
 
-  /** Frees garbage at full speed: after a failed import or download, or for a reservation that waits. */
+  /**
+   * Collects garbage at full speed. It is called after a failed import or download, and when a reservation waits for
+   * space.
+   */
   freeSpace(done: () => void): void {
     this.collect({ liveMax: COLLECT_LIVE_MAX, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }, ({ ok }) => {
       this.hasGarbage ||= !ok

@@ -1,6 +1,6 @@
 /**
- * How much of each image this peer holds. A count looks up every chunk, which takes seconds for a large image. So it is
- * kept, also across restarts, and repeated only when it may have changed:
+ * Counts how much of each image this peer holds. A count looks up every chunk, which takes seconds for a large image.
+ * So the count is cached, also across restarts, and repeated only when it may have changed:
  *
  *   unknown ──count──▶ complete ──the disk has damaged it──▶ unknown
  *               └────▶ incomplete ──the store has grown──▶ counted again; until then the earlier count is shown
@@ -19,13 +19,13 @@ type Ports = {
   readonly store: Store
 }
 
-/** Longest wait of a list for counts in progress. */
+/** The longest time that `list` waits for counts in progress. */
 const WAIT_MS = 100
 
 export class HeldImages {
   readonly #ports: Ports
   readonly #held: Map<ImageId, HeldImage>
-  /** To be counted, one after the other. */
+  /** The images that wait to be counted, one after the other. */
   readonly #queue = new Set<ImageId>()
   #counting: Branch<void> | undefined
 
@@ -35,9 +35,10 @@ export class HeldImages {
   }
 
   /**
-   * Counts what is not known yet. What takes longer than WAIT_MS is missing in the answer, or may be outdated there.
+   * Returns the cached counts, after counting the images that have no current count. A count that takes longer than
+   * WAIT_MS is missing or outdated in the result.
    *
-   * @param images Those to count. A peer may hold thousands of others, for recovery points.
+   * @param images The images to count. A peer may hold thousands of other images for recovery points.
    */
   *list(images = this.#ports.manifests.list()): Routine<ReadonlyMap<ImageId, HeldImage>> {
     this.forgetDeleted()
@@ -49,7 +50,7 @@ export class HeldImages {
     return this.#held
   }
 
-  /** Counts again. Fails when the manifest is not here, or damaged. */
+  /** Counts an image's stored chunks and caches the result. Fails if the manifest is missing or damaged. */
   *count(image: ImageId): Routine<HeldImage> {
     const { chunks, manifests, store } = this.#ports
     const manifest = yield* readManifest(manifests, image)
@@ -69,13 +70,16 @@ export class HeldImages {
     if (this.#held.delete(image)) this.#ports.store.write([notHeldOp(image)], false, () => {})
   }
 
-  /** Garbage collection keeps the chunks of every manifest, so an image stays complete. */
+  /**
+   * Returns whether the cached count is still valid. A complete image stays complete, because garbage collection keeps
+   * the chunks of every manifest.
+   */
   #isCurrent(image: ImageId): boolean {
     const held = this.#held.get(image)
     return held !== undefined && (held.missing === 0 || held.storeBytes === this.#ports.chunks.bytes())
   }
 
-  /** It also counts the images that are queued meanwhile. */
+  /** Counts the queued images, including images that are queued meanwhile. */
   *#countQueued(): Routine {
     for (const image of this.#queue) {
       this.#queue.delete(image)

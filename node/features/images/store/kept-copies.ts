@@ -1,6 +1,6 @@
 /**
- * Kept copies: the disks of VMs that have moved away. They make a move back cheap, and are a second copy of the data.
- * When space is needed, the oldest are deleted first.
+ * Manages kept copies, which are the disks of VMs that have moved away. They make a move back cheap, and are a second
+ * copy of the data. When space is needed, the oldest are deleted first.
  *
  * Invariant: the only copy of data is never deleted, except by an operator with --force. A kept copy is deletable only
  * while another peer holds all images with the same content as its disks (remote-copies.ts). Disks that were archived
@@ -32,9 +32,9 @@ type Ports = {
 }
 
 type Deletion = {
-  /** Delete it also while no other peer is known to hold the same data. */
+  /** Whether to delete the copy even if no other peer is known to hold the same data. */
   readonly force?: boolean
-  /** Only check whether it could be deleted. */
+  /** Whether to only check that the copy could be deleted. */
   readonly dryRun?: boolean
 }
 
@@ -43,7 +43,7 @@ export class KeptCopies {
   readonly #runner: Runner
   readonly #facts: RetentionFacts
   readonly #remoteCopies: RemoteCopies
-  /** Measured size of each copy, by name. */
+  /** The measured size of each kept copy, keyed by its name. */
   readonly #bytes = new Map<string, number>()
   #measuring = false
 
@@ -54,14 +54,17 @@ export class KeptCopies {
     this.#remoteCopies = remoteCopies
   }
 
-  /** The size of all copies. A new one counts as 0 until it is measured, which this call starts. */
+  /**
+   * Returns the total size of the kept copies. A new copy counts as 0 until it is measured, and this call starts the
+   * measurement.
+   */
   bytes(): number {
     const names = this.#ports.disks.keptCopies().map(({ name }) => name)
     if (!this.#measuring && names.some((name) => !this.#bytes.has(name))) this.#runner.run(this.#measure())
     return names.reduce((sum, name) => sum + (this.#bytes.get(name) ?? 0), 0)
   }
 
-  /** Measures all copies: the size of one changes when another copy with the same base is deleted. */
+  /** Measures all kept copies, because the size of a copy changes when another copy with the same base is deleted. */
   *#measure(): Routine {
     const { disks } = this.#ports
     const names = disks.keptCopies().map(({ name }) => name)
@@ -74,7 +77,7 @@ export class KeptCopies {
     this.#measuring = false
   }
 
-  /** All copies, the oldest first, each with the peer that holds the same data. */
+  /** Returns all kept copies, the oldest first, each with a peer that holds the same data. */
   *list(): Routine<KeptView[]> {
     const { kept, remote } = yield* this.#survey()
     return kept.map((copy) => this.#viewOf(copy, remote))
@@ -90,7 +93,10 @@ export class KeptCopies {
     return { name, vm, since, bytes, images: imagesOf(content), elsewhere, ...withSite }
   }
 
-  /** Copies that can be deleted now, the oldest first, and how much space all of them would free at most. */
+  /**
+   * Returns the kept copies that can be deleted, the oldest first, and the most space that deleting all of them would
+   * free.
+   */
   *findDeletable(): Routine<{ copies: readonly KeptCopy[]; bytes: number }> {
     const { kept, remote } = yield* this.#survey()
     const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
@@ -136,7 +142,10 @@ export class KeptCopies {
     return { kept, remote: yield* this.#remoteCopies.confirm([...images], this.#facts.otherPeers()) }
   }
 
-  /** A peer that holds the same data; undefined when none is known, or when the disks were never captured. */
+  /**
+   * Returns a peer that holds the same data as a kept copy. Returns `undefined` if no such peer is known, or if the
+   * disks were never captured as images.
+   */
   #holderOf({ content }: KeptCopy, remote: ConfirmedCopies): PeerId | undefined {
     return content.every(({ image }) => this.#isRemote(image, remote))
       ? remote.get(content[0]?.image ?? '')?.peer

@@ -1,4 +1,4 @@
-/** How fast data comes in from each site. The time of a move is predicted from it. */
+/** Measures how fast data arrives from each site. These speeds are used to predict the duration of a move. */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { SPEED_TEST_BYTES } from '../../../../protocols/limits.ts'
@@ -12,21 +12,27 @@ type Ports = {
   readonly siteOf?: ((peer: PeerId) => string | undefined) | undefined
 }
 
-/** The time of a smaller download is mostly that of its round trips. */
+/** The smallest download that counts as a measurement. The time of a smaller download is mostly round trips. */
 const MEASURED_BYTES_MIN = SPEED_TEST_BYTES
-/** Of a download, from one site: what came from several at once says little about each link. */
+/**
+ * The share of a download that must come from one site for it to count as a measurement. A download from several sites
+ * at once says little about each link.
+ */
 const SHARE_MIN = 0.9
-/** Caps, and what others send over a link, change with the time of day. */
+/** The time for which a measurement stays valid. Bandwidth caps and other traffic on a link change with the time of day. */
 const KNOWN_MS = 60 * 60_000
 
 export class LinkSpeeds {
   readonly #ports: Ports
-  /** By site. */
+  /** The latest measured speed from each site. */
   readonly #speeds = new Map<
     string,
     { readonly bytesPerSecond: number; readonly atMs: number; readonly isTested: boolean }
   >()
-  /** These callers wait for a test in progress. Two tests at once would each find half of the link. */
+  /**
+   * The callers that wait for the running speed test to each peer. They share one test, because two tests at once would
+   * each measure half of the link.
+   */
   readonly #tests = new Map<PeerId, ((bytesPerSecond: number | undefined) => void)[]>()
 
   constructor(ports: Ports) {
@@ -35,9 +41,10 @@ export class LinkSpeeds {
   }
 
   /**
-   * Bytes per second: those of a recent download from the site of this peer, else those of a test. Undefined when that fails.
+   * Calls `done` with the speed from the site of `peer`, in bytes per second. It uses a recent measurement, or else
+   * runs a speed test. The speed is `undefined` if the test fails.
    *
-   * @param doubtedBelow A download that was slower may have waited for a CPU or a disk, so the link is tested.
+   * @param doubtedBelow A download below this speed may have waited for a CPU or a disk, so the link is tested instead.
    */
   from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void, doubtedBelow = 0): void {
     const site = this.#siteOf(peer)
@@ -55,12 +62,12 @@ export class LinkSpeeds {
     })
   }
 
-  /** What a download without a limit has brought in this time. */
+  /** Records the speed of a download that took `ms` and had no bandwidth limit. */
   note(
     { wireBytes, matchedBytes, links }: Pick<Report, 'wireBytes' | 'matchedBytes' | 'links'>,
     ms: number,
   ): void {
-    // Much of the time of a download by blocks is work at its ends.
+    // A download that matched blocks is ignored, because much of its time is computation at the two peers.
     if (matchedBytes > 0 || wireBytes < MEASURED_BYTES_MIN || ms <= 0) return
     for (const [site, own] of Map.groupBy(links, ({ peer }) => this.#siteOf(peer)))
       if (own.reduce((sum, link) => sum + link.wireBytes, 0) >= SHARE_MIN * wireBytes)

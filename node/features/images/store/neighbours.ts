@@ -1,23 +1,23 @@
 /**
- * Chooses the peers that are asked for parts of an image, whether they are known to have it or not: those of the own
- * site, and two each of the nearest other sites. Pure.
+ * Chooses the peers that are asked for chunks of an image, whether or not they are known to have it: the peers of this
+ * site, and two peers of each of the nearest other sites. The function is pure.
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { NEIGHBOUR_SITES_MAX, NEIGHBOURS_MAX } from '../../../../protocols/limits.ts'
 
-/** Two, in case one is busy. */
+/** Two peers of each site are asked, in case one is busy. */
 const PEERS_PER_SITE = 2
 
 export type Neighbour = {
   readonly peer: PeerId
   readonly site: string
-  /** Undefined until it is measured, which needs a connection. */
+  /** The round-trip time to the peer. It is `undefined` until it is measured, which needs a connection. */
   readonly rttMs: number | undefined
 }
 
 /**
- * @returns At most NEIGHBOURS_MAX peers, the nearest first. Peers of other sites only if their round-trip time is
- * known.
+ * Returns at most NEIGHBOURS_MAX peers, the nearest first. Peers of other sites are included only if their round-trip
+ * time is known.
  */
 export function neighboursOf(ownSite: string, peers: readonly Neighbour[]): PeerId[] {
   const byDistance = peers.toSorted((a, b) => (a.rttMs ?? Infinity) - (b.rttMs ?? Infinity))

@@ -1,5 +1,6 @@
 /**
- * Images that an operator has pinned on this peer. Their chunks are kept until they are unpinned, also across restarts.
+ * Records the images that an operator has pinned on this peer. Their chunks are kept until the images are unpinned,
+ * also across restarts.
  */
 import type { ImageId } from '../../../../protocols/ids.ts'
 import { PINS_MAX } from '../../../../protocols/limits.ts'
@@ -24,7 +25,7 @@ export class Pins {
     return [...this.#pins.values()]
   }
 
-  /** Takes effect at once, so that the image is not deleted while the pin is written. */
+  /** Pins an image. The pin takes effect at once, so that the image is not deleted while the pin is written to disk. */
   pin(pin: Pin, done: Done<void>): void {
     if (this.#pins.has(pin.image)) return done(ok(undefined))
     if (this.#pins.size >= PINS_MAX)
@@ -36,7 +37,7 @@ export class Pins {
     })
   }
 
-  /** Takes effect once the pin is deleted from disk. */
+  /** Unpins an image. The image stays protected until the pin is deleted from disk. */
   unpin(image: ImageId, done: Done<void>): void {
     const pin = this.#pins.get(image)
     if (pin === undefined) return done(ok(undefined))

@@ -1,6 +1,6 @@
 /**
- * `image prune`: deletes automatic points, then images on this peer that have no reference (references.ts), interrupted imports, and then the
- * chunks that nothing refers to any more.
+ * Implements `image prune`. It deletes automatic recovery points, then this peer's images that have no reference
+ * (references.ts), then interrupted imports, and finally the unreferenced chunks.
  *
  *   images without references ─▶ list them as being deleted ─▶ ask which peers hold those that must survive
  *     ─▶ for each: still no reference, and another copy confirmed? ─▶ delete its manifest ─▶ collect garbage
@@ -27,10 +27,13 @@ import { describeOwner, type Owner, type Owners, type RetentionFacts } from './r
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { measureImages } from './stored-chunks.ts'
 
-/** The images that only automatic points have, each with the name of its VM. */
+/** The images that only automatic recovery points refer to, each with the name of its VM. */
 type SpareImages = ReadonlyMap<ImageId, string>
 
-/** The points that nobody has asked for (node/features/points/host/automatic-points.ts). */
+/**
+ * Access to the automatic recovery points, which no operator has requested
+ * (node/features/points/host/automatic-points.ts).
+ */
 export type SparePoints = {
   deleteSpare(force: boolean): Routine
   spareImages(force: boolean): SpareImages
@@ -60,7 +63,10 @@ export class Pruning {
     this.#ports = ports
   }
 
-  /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
+  /**
+   * Prunes the store, and returns which items are deleted and which stay. The last item is the freed chunks. With
+   * `dryRun` nothing is deleted.
+   */
   *prune(terms: Terms): Routine<PruneItem[]> {
     const { images, freed } = yield* this.#pruneImages(terms)
     const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
@@ -86,7 +92,7 @@ export class Pruning {
       const freed = yield* this.#measureFreed(images)
       if (!dryRun && facts.whyUnknown() === undefined) yield* points.deleteSpare(force)
       for (const item of images.filter(({ drops }) => drops && !dryRun)) {
-        // It is decided again, because a reference may have been added.
+        // The decision is repeated, because the image may have gained a reference meanwhile.
         const decision = this.#decide(item.id, remote, force, new Map())
         if (decision.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
         else Object.assign(item, decision)
@@ -126,7 +132,10 @@ export class Pruning {
     return [...items, chunksItem(collected, fileBytes)]
   }
 
-  /** By id, what deleting each image and interrupted import frees: its chunks that nothing else contains, once. */
+  /**
+   * Returns the bytes that deleting each image and interrupted import frees, keyed by id. Only chunks that nothing else
+   * keeps are counted, and each chunk is counted once.
+   */
   *#measureFreed(items: readonly PruneItem[]): Routine<Map<string, number>> {
     const images = idsToDelete(items)
     const unfinished = yield* attempt(this.#unfinishedImports())
@@ -134,7 +143,7 @@ export class Pruning {
     const without = new Set([...images, ...imports])
     if (without.size === 0) return new Map()
     const used = yield* attempt(waitFor<ChunkNames>((done) => this.#ports.garbage.mark(without, done)))
-    // The collection fails for the same reason, and reports it.
+    // This failure is ignored, because the garbage collection that follows fails for the same reason and reports it.
     if (!used.ok) return new Map()
     const sizes = yield* measureImages(this.#ports, images, used.value)
     const freed = new Map(images.map((image, index) => [image, sizes[index] ?? 0]))

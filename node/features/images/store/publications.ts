@@ -36,20 +36,20 @@ type Ports = {
 type OnProgress = (doneBytes: number, totalBytes: number) => void
 type Use = (image: ImageId) => { release(): void }
 
-/** Of this site. */
+/** The monthly traffic budget of this site. */
 type Budget = { isMetered(): boolean; isSpent(): boolean; count(bytes: number): void }
 
-/** Between two counts of what was uploaded. */
+/** The interval at which uploaded bytes are charged to the traffic budget. */
 const BUDGET_MS = 1_000
 
 export type PublishTerms = {
-  /** Name of the file in the torrent. */
+  /** The name of the file in the torrent. */
   readonly name: string
-  /** `ADDRESS:PORT`; empty for the configured address. */
+  /** The `ADDRESS:PORT` to listen on. An empty string means the configured address. */
   readonly listen: string
   readonly trackers: readonly string[]
   readonly private: boolean
-  /** Path of the .torrent file. */
+  /** The path to which the .torrent file is written. */
   readonly path: string
 }
 
@@ -63,13 +63,14 @@ export class Publications {
   readonly #use: Use
   readonly #uses = new Map<string, { release(): void }>()
   readonly #budget: Budget
-  /** By info hash, as last counted. */
+  /** The uploaded bytes at the last count, keyed by info hash. */
   readonly #uploadedBytes = new Map<string, number>()
-  /** Info hashes that are not served because the budget is used up. */
+  /** The info hashes that are not served because the traffic budget is used up. */
   readonly #paused = new Set<string>()
 
   /**
-   * @param listen The configured address; may be empty. @param use Keeps an image on this peer until it is released.
+   * @param listen The configured address, which may be empty.
+   * @param use Keeps an image on this peer until the returned handle is released.
    */
   constructor(ports: Ports, listen: string, use: Use, budget: Budget) {
     this.#budget = budget
@@ -83,7 +84,7 @@ export class Publications {
     }
   }
 
-  /** Publications are served before the peer is ready, so they have their own timers. */
+  /** Resumes the recorded publications. They are served before the peer is ready, so this class has its own timers. */
   start(): void {
     for (const each of this.#all.values()) {
       this.#uses.set(each.infoHash, this.#use(each.image))
@@ -96,7 +97,7 @@ export class Publications {
     this.#runner.stop()
   }
 
-  /** The address to publish on, or why this peer cannot publish. */
+  /** Returns the address to publish on, or the reason why this peer cannot publish. */
   address(typed: string): { readonly listen: string } | Failure {
     const listen = typed === '' ? this.#listen : typed
     if (listen === '')
@@ -112,7 +113,7 @@ export class Publications {
       : { code: 'PEER_BUSY', peer: 'this peer', what: 'published images' }
   }
 
-  /** The image must be complete on this peer. */
+  /** Creates a torrent of an image, and serves it. The image must be complete on this peer. */
   *publish(
     manifest: Manifest,
     terms: PublishTerms,
@@ -138,7 +139,8 @@ export class Publications {
       this.#note(image, `is published on ${address}`)
       return { ...record, address, peers: 0, uploadedBytes: 0 }
     } catch (error) {
-      // Only what is recorded is served: nothing, or an earlier publication of this torrent.
+      // Only recorded publications may be served. So this one is withdrawn, and an earlier publication of the same
+      // torrent is resumed.
       yield* attempt(waitFor((done) => gateway.unserve(infoHash, done)))
       const earlier = this.#all.get(infoHash)
       if (earlier !== undefined) this.#runner.run(this.#resume(earlier))
@@ -146,12 +148,12 @@ export class Publications {
     }
   }
 
-  /** Ends all publications of an image. @returns How many there were. */
+  /** Ends all publications of an image, and returns their number. */
   *unpublish(image: ImageId): Routine<number> {
     const { gateway, store } = this.#ports
     const own = [...this.#all.values()].filter((each) => each.image === image)
     for (const { infoHash } of own) {
-      // The record goes first, so that the image is not served again after a crash.
+      // The record is deleted first, so that the image is not served again after a crash.
       yield* waitFor((done) => store.write([{ kind: 'del', key: key('publication', infoHash) }], true, done))
       for (const each of [this.#all, this.#paused, this.#uploadedBytes]) each.delete(infoHash)
       this.#uses.get(infoHash)?.release()
@@ -175,7 +177,10 @@ export class Publications {
     })
   }
 
-  /** Replaces an earlier publication of the same torrent, which may have another address. */
+  /**
+   * Starts to serve a torrent. This replaces an earlier publication of the same torrent, which may have another
+   * address.
+   */
   *#serve(
     manifest: Manifest,
     torrent: Uint8Array,
@@ -213,7 +218,10 @@ export class Publications {
     if (this.#all.get(record.infoHash) === record) yield* this.#serve(manifest, torrent, record)
   }
 
-  /** While there are publications: counts their uploads at a metered site, and pauses them while its budget is used up. */
+  /**
+   * Charges uploads to the traffic budget of a metered site, and pauses the publications while the budget is used up.
+   * It repeats for as long as there are publications.
+   */
   #heedBudget(): void {
     if (this.#all.size === 0) return
     this.#runner.soon('budget', BUDGET_MS, () => {

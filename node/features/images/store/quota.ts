@@ -1,14 +1,15 @@
 /**
- * Limits what images take on this peer. The chunk store and the kept copies of VMs count against the quota, and against
- * the free space of the disk. Space is reserved before an image is downloaded or imported, so that it is refused at the
- * start and not in the middle:
+ * Limits the disk space that images take on this peer. The chunk store and the kept copies of VMs count against the
+ * quota, and against the free space of the disk. Space is reserved before an image is downloaded or imported, so that
+ * it is refused at the start and not in the middle:
  *
  *   reserve ──there is space──▶ reserved ──release──▶ (free again)
  *      └──there is not──▶ collect garbage ─▶ delete kept copies, the oldest first, if that can free enough
  *                           ─▶ reserved, or QUOTA
  *
  * A reservation is an estimate. It shrinks as the store grows, and a transfer that needs more than it reserved is
- * stopped when the quota is full, or only the reserve of the disk is left (`watch`). Only one reservation frees space at a time; others wait.
+ * stopped when the quota is full, or only the reserve of the disk is left (`watch`). Only one reservation frees space
+ * at a time; others wait.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
@@ -24,19 +25,19 @@ import type { KeptCopies } from './kept-copies.ts'
 type Ports = {
   readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'bytes'>
-  /** The file system of the chunk store. */
+  /** Returns the size and the free space of the chunk store's file system. */
   readonly disk: () => { readonly totalBytes: number; readonly freeBytes: number }
-  /** Undefined: only the disk limits images. */
+  /** The configured quota. Without a quota, only the disk limits images. */
   readonly quota: Quota | undefined
 }
 
 export type Reservation = { release(): void }
 
-/** Whether a transfer failed because images have no more room here: what it has stored would only keep others out. */
+/** Returns whether a transfer failed for lack of space. Its partial data would then only block other transfers. */
 export const isFull = ({ code }: Failure): boolean => code === 'QUOTA' || code === 'DISK_FULL'
 
 type Watch = Reservation & {
-  /** Called as data arrives. */
+  /** Stops the transfer if the space has run out. Call it whenever data arrives. */
   check(): void
   /** Reserves space, once the size is known. Later calls only update the size that a refusal names. */
   expects(contentBytes: number): void
@@ -52,9 +53,9 @@ export class StorageQuota {
   readonly #runner: Runner
   readonly #keptCopies: KeptCopies
   readonly #garbage: GarbageCollection
-  /** `storeBytes`: the size of the chunk store when the space was reserved. */
+  /** The active reservations. `storeBytes` is the size that the chunk store had when the space was reserved. */
   readonly #reservations = new Set<{ readonly bytes: number; readonly storeBytes: number }>()
-  /** Reservations that have to free space. The first one is at work. */
+  /** The queue of reservations that have to free space. Only the first is running. */
   readonly #queue: (() => void)[] = []
 
   constructor(ports: Ports, keptCopies: KeptCopies, garbage: GarbageCollection) {
@@ -75,7 +76,10 @@ export class StorageQuota {
     }
   }
 
-  /** Frees space if necessary. @param what Names the image in errors. */
+  /**
+   * Reserves space, and frees space first if necessary.
+   * @param what Names the image in errors.
+   */
   reserve(what: string, bytes: number, done: Done<Reservation>): void {
     if (this.#freeBytes() >= bytes) return done(ok(this.#addReservation(bytes)))
     const run = (): void =>
@@ -89,7 +93,8 @@ export class StorageQuota {
   }
 
   /**
-   * For a transfer whose size is not known at its start. `stop` is called at most once, when there is not enough space.
+   * Watches the space for a transfer whose size is not known at its start. `stop` is called at most once, when there is
+   * not enough space.
    */
   watch(what: string, stop: (failure: Failure) => void): Watch {
     let state: 'idle' | 'expecting' | 'over' = 'idle'
@@ -149,7 +154,7 @@ export class StorageQuota {
 
   *#deleteKeptCopies(neededBytes: number): Routine {
     const deletable = yield* this.#keptCopies.findDeletable()
-    // If all of them together free too little, none is deleted.
+    // No kept copy is deleted if all deletable copies together would free too little.
     if (this.#freeBytes() + deletable.bytes < neededBytes) return
     for (const copy of deletable.copies) {
       if (this.#freeBytes() >= neededBytes) return
@@ -168,7 +173,7 @@ export class StorageQuota {
     return this.#ports.chunks.bytes() + this.#keptCopies.bytes()
   }
 
-  /** Reserved space that is not used yet: what the store has grown by since counts as used. */
+  /** Returns the reserved space that is not used yet. The growth of the store since a reservation counts as used. */
   #reservedBytes(): number {
     const storeBytes = this.#ports.chunks.bytes()
     let bytes = 0
@@ -182,7 +187,7 @@ export class StorageQuota {
     if (quota === undefined) return undefined
     if ('bytes' in quota) return quota.bytes
     const { totalBytes } = disk()
-    // 0: the size of the disk is not known.
+    // A total of 0 means that the size of the disk is not known.
     return totalBytes === 0 ? undefined : Math.floor(totalBytes * quota.share)
   }
 
@@ -191,7 +196,7 @@ export class StorageQuota {
     return Math.min(disk, quota) - this.#reservedBytes()
   }
 
-  /** What is left of the disk and of the quota, without regard to reservations. */
+  /** Returns the bytes that are left of the disk and of the quota, without regard to reservations. */
   #unused(): { readonly disk: number; readonly quota: number } {
     const { totalBytes, freeBytes } = this.#ports.disk()
     return {

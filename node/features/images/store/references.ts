@@ -1,5 +1,6 @@
 /**
- * What refers to the images on this peer. An image with a reference keeps its manifest, and thereby its chunks. Pure.
+ * Computes the references to the images on this peer. An image with a reference keeps its manifest, and thereby its
+ * chunks. The functions are pure.
  *
  *   vm      a VM that this host holds a grant for: its disks are based on the image
  *   move    a move in progress, to or from this host: base images, captured disks, and disks that were promised
@@ -18,34 +19,43 @@ import type { ImageId, PeerId } from '../../../../protocols/ids.ts'
 import type { SiteImage, SiteVm } from '../../../state/site.ts'
 import type { KeptCopy } from '../../../drivers/disks.ts'
 
-/** Keeps images on this peer until it is released, or its `using` scope ends. */
+/** A handle that keeps images on this peer until it is released, or its `using` scope ends. */
 export type Use = Disposable & { release(): void }
 
-/** What decides whether an image may be deleted. Read again before each deletion, because it changes. */
+/** The facts that decide whether an image may be deleted. They change, so they are read again before each deletion. */
 export type RetentionFacts = {
   references(): Owners
-  /** Images whose last copy must not be deleted. */
+  /** Returns the images whose last copy must not be deleted. */
   mustSurvive(): ReadonlySet<ImageId>
-  /** Why there may be references that are not known yet; undefined when all are known. */
+  /** Returns why some references may not be known yet, or `undefined` if all are known. */
   whyUnknown(): string | undefined
-  /** Peers that may hold an image, the most likely first. */
+  /** Returns the peers that may hold an image, the most likely first. */
   otherPeers(): readonly PeerId[]
   imageName(image: ImageId): string
   peerName(peer: PeerId): string
 }
 
-/** `name`: of the fleet, the volume or the VM, or the VM's id where this host has no name for it. */
+/**
+ * The holder of a reference. `name` names the fleet, the volume or the VM. It is the VM's id if this host knows no name
+ * for the VM.
+ */
 export type Owner =
   | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet' | 'volume'; readonly name: string }
   | { readonly kind: 'pin' | 'use'; readonly name?: undefined }
 
-/** `images`: undefined while the owner does not know them yet, and may need any. */
+/**
+ * An owner with the images that it needs. `images` is `undefined` while the owner does not know its images yet, and may
+ * need any image.
+ */
 export type Reference = Owner & { readonly images: readonly ImageId[] | undefined }
 
-/** The owners of each image, equal ones once. */
+/** The owners of each image, without duplicates. */
 export type Owners = Pick<ReadonlyMap<ImageId, readonly Owner[]>, 'get' | 'has'>
 
-/** The names of the VMs whose recovery points have an image. Points are too many for a list of references. */
+/**
+ * Returns the names of the VMs whose recovery points use an image. This is a lookup, because there are too many points
+ * to list as references.
+ */
 export type PointUsers = (image: ImageId) => readonly string[]
 
 export function ownersByImage(references: readonly Reference[], pointUsers: PointUsers = () => []): Owners {
@@ -66,16 +76,17 @@ export function ownersByImage(references: readonly Reference[], pointUsers: Poin
 }
 
 /**
- * The images that only recovery points refer to: those of each VM's newest point, and the others.
+ * Finds the images that only recovery points refer to, split into the images of each VM's newest point and older
+ * images.
  *
- * @param references Those of a VM's points in their order, the newest last
+ * @param references The references, in which each VM's points must be ordered from oldest to newest.
  */
 export function pointImages(
   references: readonly Reference[],
   pointUsers: PointUsers = () => [],
 ): { newest: Set<ImageId>; isOlder: (image: ImageId) => boolean } {
   const points = references.filter(({ kind }) => kind === 'point')
-  // A job uses an image for a moment.
+  // References of kind `use` are ignored, because a job uses an image only briefly.
   const others = references.filter(({ kind }) => kind !== 'point' && kind !== 'use')
   const imagesIn = (some: Iterable<Reference>) => new Set([...some].flatMap(({ images = [] }) => images))
   const ofPoints = imagesIn(points)
@@ -107,11 +118,14 @@ const WORDS = {
   use: 'in use',
 } as const
 
-/** For operators. */
+/** Describes the owner of a reference in words for an operator. */
 export const describeOwner = ({ kind, name }: Owner): string =>
   name === undefined ? WORDS[kind] : `${WORDS[kind]} ${name}`
 
-/** Images of which the mesh must keep a copy: those in the site's catalog, and those that disks of VMs consist of. */
+/**
+ * Returns the images of which the mesh must keep a copy: the images in the site's catalog, and the images that the
+ * disks of VMs consist of.
+ */
 export function mustSurvive(
   images: readonly Pick<SiteImage, 'image'>[],
   vms: readonly Pick<SiteVm, 'disks'>[],

@@ -5,7 +5,7 @@
  *     ── image.vouch ──▶ B answers yes if it has the image completely on disk, and does not list it
  *   A deletes the image within CONFIRM_COPY_MS of asking, or not at all, and then removes it from its list
  *
- * Invariant: peers that delete the same image at the same time never delete all copies. The one that listed the image
+ * Invariant: peers that delete the same image at the same time never delete all copies. The peer that listed the image
  * last gets no yes from the others, which had listed or deleted it before, so it keeps its copy.
  *
  * A missing or unreadable answer counts as no. The list is in memory: after a crash, a peer either still has the image,
@@ -31,7 +31,7 @@ type Ports = {
   readonly manifests: Pick<ManifestStore, 'get' | 'has'>
 }
 
-/** For each image a peer that holds a complete copy, and until when this peer may rely on that. */
+/** Maps each image to a peer that holds a complete copy, and to the time until which this peer may rely on that copy. */
 export type ConfirmedCopies = ReadonlyMap<ImageId, { readonly peer: PeerId; readonly untilMs: number }>
 
 export class RemoteCopies {
@@ -44,19 +44,22 @@ export class RemoteCopies {
     this.#rpc = rpc
   }
 
-  /** Lists an image as being deleted; false when another deletion has listed it. */
+  /** Lists an image as being deleted. Returns false if another deletion has already listed the image. */
   beginDeletion(image: ImageId): boolean {
     if (this.#deleting.has(image)) return false
     this.#deleting.add(image)
     return true
   }
 
-  /** The image is deleted, or stays. */
+  /** Removes an image from the list of deletions in progress, whether or not it was deleted. */
   endDeletion(image: ImageId): void {
     this.#deleting.delete(image)
   }
 
-  /** Asks all peers at once. @param peers Those most likely to hold the images first. */
+  /**
+   * Asks the peers in parallel which of the images they hold completely.
+   * @param peers The peers to ask, the most likely holders first.
+   */
   *confirm(images: readonly ImageId[], peers: readonly PeerId[]): Routine<ConfirmedCopies> {
     const rpc = this.#rpc
     const copies = new Map<ImageId, { peer: PeerId; untilMs: number }>()
@@ -77,7 +80,7 @@ export class RemoteCopies {
     return copies
   }
 
-  /** Answers another peer that wants to delete these images: which of them this peer holds, complete and synced. */
+  /** Tells a peer that wants to delete these images which of them this peer holds, complete and synced to disk. */
   *answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
     const { chunks, manifests } = this.#ports
     // With the hold, chunks that are checked now are not collected, and `sync` fails if one of them turns out to be

@@ -65,11 +65,11 @@ type Ports = {
   readonly host: Pick<HostFacts, 'disk' | 'storeDisk'>
   readonly manifests: ManifestStore
   readonly store: Store
-  /** The peers that can be asked. */
+  /** Returns the reachable peers. */
   reached(): PeerId[]
 }
 
-/** Parts of the peer that tell whether all references are known. */
+/** The other parts of the peer, which tell what refers to images and whether all references are known. */
 type Sources = {
   readonly self: PeerId
   readonly site: string
@@ -78,11 +78,11 @@ type Sources = {
   readonly vms: Pick<Vms, 'grants' | 'isSettled'>
   readonly sparePoints: SparePoints
   readonly pointUsers: PointUsers
-  /** Describes the recovery points that have an image. */
+  /** Describes the recovery points that use an image. */
   readonly pointsWith: (image: ImageId) => readonly string[]
-  /** All points that this peer holds; those of each VM in their order. */
+  /** Returns all recovery points that this peer holds, the oldest first for each VM. */
   readonly points: () => readonly Point[]
-  /** Images that the VM's disks or its copy on this host no longer need. */
+  /** Returns the images that the VM's disks, or its copy on this host, do not need any more. */
   readonly outgrown: (vm: VmId) => readonly ImageId[]
   readonly imagesOfVms: (isWanted: (vm: VmId) => boolean) => Iterable<ImageId>
 }
@@ -101,9 +101,12 @@ export class Retention {
   readonly #sources: () => Sources
   readonly #ports: Ports
   readonly #owners: (() => readonly Reference[])[] = []
-  /** One for each job that uses an image. */
+  /** The images that jobs are using, as one list for each job. */
   readonly #uses = new Set<readonly ImageId[]>()
-  /** Images that were discarded while references were unknown, or while a job used them. It has at most one entry for each manifest. */
+  /**
+   * The images whose deletion is deferred, because references were unknown or a job was using them. The set has at most
+   * one entry for each manifest.
+   */
   readonly #toDiscard = new Set<ImageId>()
 
   /** @param sources Called only after all parts of the peer exist. */
@@ -142,12 +145,18 @@ export class Retention {
     })
   }
 
-  /** Damage that was found before this start is reported at once. After a failure the next turn of the maintenance finds it. */
+  /**
+   * Loads the damage that was found before this start, so that it is reported at once. If that fails, the next
+   * maintenance run finds the damage.
+   */
   start(): void {
     new Runner(this.#ports.clock).run(this.damage.refresh(), () => {})
   }
 
-  /** Tells which VMs, points and names need chunks that the disk has damaged. @param only The one VM that it may name. */
+  /**
+   * Reports which VMs, recovery points and image names need chunks that the disk has damaged.
+   * @param only Limits the reported VMs to this VM.
+   */
   damageReport(only?: VmId): StoreDamage | undefined {
     return this.damage.report(() => {
       const { points, vms } = this.#sources()
@@ -167,8 +176,9 @@ export class Retention {
   }
 
   /**
-   * Deletes images that nothing refers to, and soon their chunks. Others stay: `image prune` deletes them later. An image waits
-   * for the next call while references are unknown, or while only a job uses it.
+   * Deletes those of the given images that nothing refers to. Their chunks are collected soon after. Referenced images
+   * stay until a later `image prune`. The deletion is deferred to the next call while references are unknown, or while
+   * only a job uses the image.
    */
   discard(images: readonly ImageId[]): void {
     for (const image of images) if (this.#ports.manifests.has(image)) this.#toDiscard.add(image)
@@ -187,7 +197,10 @@ export class Retention {
     }
   }
 
-  /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
+  /**
+   * Wraps a download function, so that the images count as used during a download, and a download that exceeds the
+   * quota is stopped.
+   */
   guard(pull: Pull): Pull {
     return (wanted, onCost, done) => {
       const use = this.use(...wanted.images.map(({ image }) => image))
@@ -200,12 +213,12 @@ export class Retention {
       const download = pull(
         wanted,
         (cost) => {
-          // What is all here needs no room, as for an export from a full disk.
+          // A pull that fetches nothing needs no space and is not checked, so that an export from a full disk works.
           if (cost.compressedBytes > 0) watch.check()
           onCost(cost)
         },
         (outcome) => {
-          // It may have been counted as whole before a pool was lost.
+          // The cached counts are dropped, because an image may have been counted as complete before a pool was lost.
           if (!outcome.ok) for (const { image } of wanted.images) this.held.forget(image)
           done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
           for (const each of [use, watch]) each.release()
@@ -216,19 +229,20 @@ export class Retention {
   }
 
   /**
-   * Reserves space for the parts of an image that are missing here. @param contentBytes Their size without compression.
+   * Reserves space for the chunks of an image that this peer lacks.
+   * @param contentBytes The uncompressed size of those chunks.
    */
   reserveFor(image: ImageId, contentBytes: number, done: Done<Reservation>): void {
     const name = this.#facts.imageName(image) || image.slice(0, 12)
     this.quota.reserve(`image ${name}`, contentBytes * FRAME_SHARE, done)
   }
 
-  /** Keeps the images that an owner refers to. It is asked again before each deletion. */
+  /** Registers a function whose references keep images on this peer. The function is called again before each deletion. */
   register(owner: () => readonly Reference[]): void {
     this.#owners.push(owner)
   }
 
-  /** The owners of each image on this peer. */
+  /** Returns the owners of each image on this peer. */
   references(): Owners {
     return ownersByImage(this.#allReferences(), this.#sources().pointUsers)
   }
@@ -244,12 +258,12 @@ export class Retention {
     return { own: [...imagesOfVms(isOwn)], others }
   }
 
-  /** The images that have a name in the site's catalog. */
+  /** Returns the images that have a name in the site's catalog. */
   #namedImages(): ImageId[] {
     return allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
   }
 
-  /** Images that this peer holds only for recovery points, and that have no name. */
+  /** Returns the unnamed images that this peer holds only for recovery points. */
   pointImages(): ReturnType<typeof pointImages> {
     const named: Reference = { kind: 'pin', images: this.#namedImages() }
     return pointImages([...this.#allReferences(), named], this.#sources().pointUsers)
@@ -286,7 +300,7 @@ export class Retention {
 
   #whyUnknown(): string | undefined {
     const { agreement, jobs, vms } = this.#sources()
-    // Until the site's log is applied, its catalog is empty here.
+    // Until this peer has applied the site's log, the catalog looks empty and named images would look unused.
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
     const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
     if (open !== undefined) return `a ${describeOwner(open)} may need it`
@@ -296,8 +310,9 @@ export class Retention {
   }
 
   /**
-   * First the hosts to which VMs with kept copies have moved, then those of the own site. Other limited sites are left out, because
-   * the rest of the mesh could not download an image from them.
+   * Returns the peers to ask for a copy of an image: first the hosts to which VMs with kept copies have moved, then the
+   * peers of this site. Other sites with limited rights are left out, because the rest of the mesh could not download
+   * an image from them.
    */
   #otherPeers(): PeerId[] {
     const { agreement, self, site } = this.#sources()

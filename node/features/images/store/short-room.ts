@@ -1,6 +1,7 @@
 /**
- * Frees what can be freed on a host whose disk is nearly full. A merge gives no room back for as long as an automatic point or some
- * garbage keeps the data that the guest has overwritten, and a guest that the full disk has paused waits for that room.
+ * Frees space on a host whose disk is nearly full. Merging a VM's disk frees no space while an automatic recovery point
+ * or garbage still keeps the data that the guest has overwritten. A guest that the full disk has paused is waiting for
+ * that space.
  */
 import { DISK_RESERVE_SHARE } from '../../../../protocols/limits.ts'
 import { type Routine, suspend } from '../../../base/routine.ts'
@@ -20,7 +21,10 @@ type Ports = {
   readonly tidy: () => void
 }
 
-/** A guest that a full disk has paused needs some MiB to go on, also on a file system whose reserve is smaller than that. */
+/**
+ * The free space to keep beyond the reserve. A guest that a full disk has paused needs some MiB to resume, even on a
+ * file system whose reserve is smaller.
+ */
 const SHORT_BYTES = 32 * 1024 ** 2
 
 export class ShortRoom {
@@ -30,7 +34,7 @@ export class ShortRoom {
     this.#ports = ports
   }
 
-  /** Whether a file system with disks or chunks has little more than its reserve left. */
+  /** Returns whether a file system with disks or chunks has little more than its reserve left. */
   isShort(): boolean {
     const { disks, host } = this.#ports
     const pools = disks.pools?.().filter(({ away }) => away === undefined) ?? []

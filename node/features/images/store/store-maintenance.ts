@@ -1,14 +1,14 @@
 /**
- * Maintains the chunk store in the background: reads it again slowly, replaces what the disk has damaged by copies from
- * other peers, and collects garbage.
+ * Maintains the chunk store in the background: scrubs it slowly, replaces damaged data with copies from other peers,
+ * and collects garbage.
  *
  *   resting ──HOUSEKEEPING_MS──▶ scrubbing (SCRUB_BYTES) ──▶ repairing ──▶ resting
  *                                                                │
  *                 the whole store was read, and COLLECT_MS passed └──▶ collecting garbage ──▶ resting
  *                 or images were deleted, and COLLECT_SOON_MS passed
  *
- * One of these runs at a time, so maintenance reads at most HOUSEKEEPING_BYTES_PER_SECOND. A store that takes more than one turn to read
- * is read once in SCRUB_PASS_MS, unless it is damaged.
+ * Only one of these activities runs at a time, so maintenance reads at most HOUSEKEEPING_BYTES_PER_SECOND. A store that
+ * takes more than one maintenance run to read is read once in SCRUB_PASS_MS, unless it is damaged.
  *
  * An image whose damage no peer can repair is tried again every REPAIR_RETRY_MS. Until then the image stays: a job that
  * needs it fetches the missing chunks as well. When a manifest is damaged, it is fetched first, and its damaged chunks
@@ -47,7 +47,7 @@ import type { GarbageCollection } from './garbage-collection.ts'
 import { readManifest } from './stored-chunks.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 
-/** Of the names in one event. */
+/** The longest list of affected VMs and recovery points in one event, in characters. */
 const USERS_LENGTH_MAX = 300
 
 type Ports = {
@@ -55,14 +55,17 @@ type Ports = {
   readonly chunks: Pick<ChunkStore, 'has' | 'scrub'>
   readonly manifests: ManifestStore
   readonly events: Events
-  /** Called before each turn. */
+  /** A hook that is called before each maintenance run. */
   readonly tidy?: () => void
   readonly damage: DamagedImages
-  /** The VMs, points and others that need an image, for people. */
+  /** Describes the VMs, recovery points and other users that need an image, in words for an operator. */
   readonly usersOf?: (image: ImageId) => readonly string[]
 }
 
-/** `bytes`: the size of an image with damaged chunks; undefined when its manifest is damaged. */
+/**
+ * An image that waits for repair. `bytes` is its size if it has damaged chunks, and `undefined` if its manifest is
+ * damaged.
+ */
 type DamagedImage = { readonly bytes: number | undefined; retryAtMs: number }
 
 export const STORE_MAINTENANCE: Loop<{ readonly retention: { readonly maintenance: StoreMaintenance } }> = {
@@ -80,10 +83,10 @@ export class StoreMaintenance {
   readonly #pull: Pull
   readonly #counts: Counters
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
-  /** The number of damaged chunks at the last turn. */
+  /** The number of damaged chunks at the last maintenance run. */
   #damagedChunks = 0
   #collectAtMs: number
-  /** The earliest time to collect what deleted images have left. */
+  /** The earliest time at which the chunks of deleted images are collected. */
   #collectSoonMs = 0
   #isFailing = false
   /** The current pass of the scrub began at this time. The field is undefined between passes. */
@@ -122,7 +125,7 @@ export class StoreMaintenance {
     if (this.#passBeganMs === undefined && nowMs < this.#nextPassMs && this.#damagedChunks === 0) return false
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
     const scrubbed = yield* attempt(waitFor<Scrubbed>((done) => chunks.scrub(part, done)))
-    // A failure is noted once, not every minute.
+    // A lasting failure is recorded only once, instead of every minute.
     if (!scrubbed.ok && !this.#isFailing)
       this.#note('chunks', `reading the store again failed: ${scrubbed.failure.code}`)
     this.#isFailing = !scrubbed.ok
@@ -133,7 +136,7 @@ export class StoreMaintenance {
     return wrapped
   }
 
-  /** Takes over the damage that the scrub or any other reader has found, also before a restart. */
+  /** Queues for repair the damage that the scrub or any other reader has found, including damage found before a restart. */
   *#noteDamage(): Routine {
     const { damage } = this.#ports
     yield* attempt(damage.refresh())
@@ -148,9 +151,10 @@ export class StoreMaintenance {
   }
 
   /**
-   * Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. Thousands of points may
-   * share a chunk, so each is compared with `complete`, the last image that was found to lack nothing. A download that finds no
-   * source takes long, so after HOUSEKEEPING_MS the other images wait for the next turn, and the scrub and the collection go on.
+   * Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. Thousands
+   * of recovery points may share a chunk, so each image is compared with `complete`, the last image that was found to
+   * lack nothing. A download that finds no source takes long, so after HOUSEKEEPING_MS the remaining images wait for
+   * the next run, and the scrub and the collection continue.
    */
   *#repair(): Routine {
     const { chunks, clock, manifests } = this.#ports
@@ -188,7 +192,7 @@ export class StoreMaintenance {
     return [...this.#damagedImages].find(([, { retryAtMs }]) => retryAtMs <= nowMs)
   }
 
-  /** Fetches the manifest if that is damaged, else the chunks. */
+  /** Fetches the image's manifest if the manifest is damaged, and otherwise its missing chunks. */
   *#fetch(image: ImageId, damaged: DamagedImage): Routine {
     const { bytes } = damaged
     const wanted = bytes === undefined ? { image, bytes: 0, only: 'manifest' as const } : { image, bytes }
@@ -197,7 +201,7 @@ export class StoreMaintenance {
     const outcome = yield* attempt(waitFor<Cost>((done) => this.#pull({ images: [wanted] }, () => {}, done)))
     if (!outcome.ok) {
       damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
-      // Images that have not been tried go first.
+      // The image moves to the end of the map, so that images that have not been tried go first.
       this.#damagedImages.delete(image)
       this.#damagedImages.set(image, damaged)
       const users = this.#ports.usersOf?.(image) ?? []
@@ -229,7 +233,8 @@ export class StoreMaintenance {
     if (outcome.ok) {
       const { bytes, chunks } = outcome.value
       this.#counts.grow('godwit_store_collected_bytes_total', bytes)
-      // Expired points would fill the journal with these notes.
+      // Only the daily collection is recorded, because expiring recovery points would fill the journal with these
+      // notes.
       if (chunks > 0 && isDaily)
         this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
     } else if (outcome.failure.code === 'CANCELLED') {

@@ -15,13 +15,13 @@ import {
 import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 
 export type StoredChunks = {
-  /** Number of chunks that are not stored. */
+  /** The number of the image's chunks that are not stored. */
   readonly missing: number
-  /** What the stored chunks take on disk. */
+  /** The disk space that the stored chunks take. */
   readonly bytes: number
 }
 
-/** Chunks in one request to the store. */
+/** The most chunks in one request to the store. */
 const BATCH_MAX = 4_096
 
 export const readManifest = (manifests: Pick<ManifestStore, 'get'>, image: ImageId): Routine<Manifest> =>
@@ -39,7 +39,10 @@ export function* countMissingChunks(
   return missing.count
 }
 
-/** For code that reads stored data without a port, such as the hashes of a manifest. Whatever it throws is a failure, not a bug. */
+/**
+ * Runs code that reads stored data without a port, such as the hashes of a manifest. Any exception is treated as a
+ * failure, not as a bug.
+ */
 export function readOrRefuse<T>(read: () => T): T {
   try {
     return read()
@@ -49,10 +52,10 @@ export function readOrRefuse<T>(read: () => T): T {
 }
 
 /**
- * Fails with DATA_CORRUPT when the manifest is damaged.
+ * Counts the missing chunks and the stored bytes of an image. Fails with DATA_CORRUPT if the manifest is damaged.
  *
- * @param onChunk Called with the index of each chunk with content, equal ones once
- * @param counted Chunks that do not count any more; the others are added to them
+ * @param onChunk Called with the index of each chunk that has content, once for identical chunks.
+ * @param counted The chunks to skip. Newly counted chunks are added to this set.
  */
 export function* countStoredChunks(
   manifest: Manifest,
@@ -74,8 +77,8 @@ export function* countStoredChunks(
 }
 
 /**
- * What each image takes in the store. Chunks that images share count for each, or with `counted` only for the first.
- * An unreadable image counts as 0.
+ * Returns the bytes that each image takes in the store. A shared chunk counts for every image, or with `counted` only
+ * for the first image. An unreadable image counts as 0.
  */
 export function* measureImages(
   { chunks, manifests }: { readonly chunks: Pick<ChunkStore, 'sizes'>; readonly manifests: ManifestStore },
