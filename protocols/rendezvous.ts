@@ -6,14 +6,14 @@
  * whom, the swarm who fetches which chunk. So the values never change (test/protocols/rendezvous.test.ts).
  */
 
-/** FNV-1a, 32 bits. */
+/** Returns the 32-bit FNV-1a hash of a text. */
 export function hashOf(text: string): number {
   let hash = 0x811c9dc5
   for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193)
   return hash >>> 0
 }
 
-/** The weight of a candidate for a key, from murmur3's finaliser over both; 32 bits. */
+/** Returns the 32-bit weight of a candidate for a key, by applying murmur3's finaliser to both. */
 export function weightOf(candidate: number, key: number): number {
   let x = candidate ^ Math.imul(key, 0x9e3779b1)
   x = Math.imul(x ^ (x >>> 16), 0x85ebca6b)

@@ -17,7 +17,10 @@
  */
 import { GodwitError } from './errors.ts'
 
-/** `level`: the newest feature to read; all of them by default. */
+/**
+ * A function that validates a decoded value and returns it typed. `level` is the newest feature to read; by default all
+ * features are read.
+ */
 export type Shape<T> = (value: unknown, at: string, level?: number) => T
 export type Of<S> = S extends Shape<infer T> ? T : never
 
@@ -29,7 +32,7 @@ const unknown = (at: string, value: string): never => {
   throw new GodwitError({ code: 'UNSUPPORTED', what: `${at} ${value.slice(0, 64)}` })
 }
 
-/** Over the bound of this version; a newer one may have another. */
+/** Throws UNSUPPORTED for a length over this version's bound, because a newer version may allow more. */
 const over = (at: string, length: number, lengthMax: number): never =>
   unknown(at, `of ${length}, over ${lengthMax}`)
 
@@ -54,7 +57,7 @@ export const number =
 export const boolean: Shape<boolean> = (value, at) =>
   typeof value === 'boolean' ? value : refuse(at, 'true or false')
 
-/** `lengthMin` is 1 by default: an empty text is mostly a mistake. */
+/** The shape of a string of bounded length. `lengthMin` is 1 by default, because an empty string is usually a mistake. */
 export const text =
   (lengthMax: number, lengthMin = 1): Shape<string> =>
   (value, at) => {
@@ -76,7 +79,7 @@ export const oneOf =
     return typeof value === 'string' ? unknown(at, value) : refuse(at, allowed.join(' | '))
   }
 
-/** A value that only informs: an unknown one reads as `other`. */
+/** The shape of an enumeration that is only informational. An unknown value reads as `other`. */
 export const known =
   <const T extends string>(other: T, ...values: readonly T[]): Shape<T> =>
   (value, at) => {
@@ -84,15 +87,15 @@ export const known =
     return values.find((candidate) => candidate === value) ?? other
   }
 
-/** A text for people, cut at the bound of this version. */
+/** The shape of a text for people to read. A text over the bound is truncated instead of refused. */
 export const clipped =
   (lengthMax: number): Shape<string> =>
   (value, at) =>
     typeof value === 'string' ? value.slice(0, lengthMax) : refuse(at, 'text')
 
 /**
- * A view into the frame, which belongs to the reader: copies into many small buffers would be the main cost. Never a
- * Buffer.
+ * The shape of a byte string. The result is a plain Uint8Array, never a Buffer. It is a view into the frame, which the
+ * reader owns, because copying into many small buffers would be the main cost of decoding.
  */
 export const bytes =
   (lengthMax: number, lengthMin = 0): Shape<Uint8Array> =>
@@ -110,7 +113,10 @@ export const list =
     return value.map((each, index) => item(each, `${at}.${index}`, level))
   }
 
-/** A list that only informs: unknown items are left out, and so are those after the first `lengthMax`. */
+/**
+ * The shape of a list that is only informational. Unknown items are dropped, and so are all items after the first
+ * `lengthMax`.
+ */
 export const looseList =
   <T>(item: Shape<T>, lengthMax: number): Shape<T[]> =>
   (value, at, level) => {
@@ -143,7 +149,10 @@ export const optional =
   (value, at, level) =>
     value === undefined || value === null ? undefined : shape(value, at, level)
 
-/** A field, or a kind of a `tagged`, that was added with a feature: a reader below that level ignores it. */
+/**
+ * Marks a field, or a kind of a `tagged` union, that was added with a feature. A reader below that feature level
+ * ignores it.
+ */
 export const since =
   <T>(feature: number, shape: Shape<T>): Shape<T | undefined> =>
   (value, at, level = Infinity) =>
@@ -155,7 +164,7 @@ export type RecordOf<F extends Fields> = { [K in Exclude<keyof F, OptionalKeys<F
   [K in OptionalKeys<F>]?: Exclude<Of<F[K]>, undefined>
 }
 
-/** Drops unknown fields. An `optional` field is left out when it is absent. */
+/** The shape of an object with the given fields. Unknown fields are dropped, and an absent `optional` field is left out. */
 export function record<F extends Fields>(fields: F): Shape<RecordOf<F>> {
   const fill = fillerOf(fields)
   const shape: Shape<RecordOf<F>> = (value, at, level) => fill({}, value, at, level) as RecordOf<F>
@@ -169,10 +178,16 @@ type FillRecord = (
   at: string,
   level: number | undefined,
 ) => object
-/** For `tagged`, which writes the fields of a record next to its `kind` without a copy. */
+/**
+ * The function that fills in the fields of each record shape. `tagged` uses it to write a record's fields next to its
+ * `kind` without a copy.
+ */
 const fillers = new WeakMap<Shape<unknown>, FillRecord>()
 
-/** Every frame passes here twice, so paths are prepared once for each shape. */
+/**
+ * Returns a function that validates a record's fields and writes them into an object. Every frame passes through it
+ * twice, so the paths for error messages are prepared once for each shape.
+ */
 function fillerOf(fields: Fields): FillRecord {
   const rows = Object.entries(fields).map(([name, shape]) => ({ name, shape, path: `.${name}` }))
   return (out, value, at, level) => {

@@ -2,10 +2,16 @@
 import { createHash, createPublicKey, verify } from 'node:crypto'
 import { matching } from './shape.ts'
 
-/** A signature for one purpose is worthless for another, and for a login with the same key. */
+/**
+ * The purpose for which a value is signed. A signature is not valid for any other purpose, nor for an SSH login with
+ * the same key.
+ */
 export type Purpose = 'request' | 'revision' | 'queued'
 
-/** The second word of a line of OpenSSH. It begins with the name of the algorithm, and ends with the 32 bytes of the key. */
+/**
+ * The pattern of the base64 field of an OpenSSH public key. The field encodes the name of the algorithm, followed by
+ * the 32 bytes of the key.
+ */
 const KEY = 'AAAAC3NzaC1lZDI1NTE5AAAAI[A-P][A-Za-z0-9+/]{42}'
 const KEY_LINE = new RegExp(`^ssh-ed25519\\s+(${KEY})(\\s.*)?$`)
 /** The signer's key, a colon, and the signature. */
@@ -16,18 +22,18 @@ export const signature = matching(SIGNATURE, 'a signature')
 
 export const keyInLine = (line: string): string | undefined => KEY_LINE.exec(line.trim())?.[1]
 
-/** As `ssh-keygen -l` prints it. */
+/** Returns a key's fingerprint as `ssh-keygen -l` prints it. */
 export const fingerprintOf = (key: string): string =>
   `SHA256:${createHash('sha256').update(key, 'base64').digest('base64').slice(0, -1)}`
 
-/** Of a JSON value, whatever the order of its keys. */
+/** Returns the SHA-256 hash of a JSON value, independent of the order of its keys. */
 export const digestOf = (value: unknown): string =>
   createHash('sha256').update(JSON.stringify(value, withSortedKeys)).digest('hex')
 
 export const signedBytes = (purpose: Purpose, value: unknown): Buffer =>
   Buffer.from(`godwit ${purpose} 1\n${digestOf(value)}`)
 
-/** Undefined if one of `signers` has signed the value. */
+/** Returns the reason why a signature is not acceptable, or undefined if one of `signers` has signed the value. */
 export function whyUnsigned(
   signers: readonly string[],
   purpose: Purpose,

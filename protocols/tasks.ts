@@ -1,23 +1,24 @@
 /**
- * What a part does later, again and again, or several at once.
+ * Timers, polling, backoff and concurrency helpers for components that work with callbacks.
  *
- * Invariant: after `stop` no timer of a `Tasks` runs, and no callback that it guards is called. So a part needs no flag of its own.
+ * Invariant: after `stop` no timer of a `Tasks` runs, and no callback that it guards is called. So a component needs no
+ * stopped flag of its own.
  */
 import { type Clock, periodicPauseMs, type Timer } from './clock.ts'
 import { type Done, ok } from './outcome.ts'
 
-/** Between two looks of `until`. */
+/** The default polling interval of `until`. */
 const LOOK_MS = 50
 const NEVER: Timer = { cancel: () => {} }
 
-/** A timer that has neither run nor been cancelled, and its place in the list of those. */
+/** A timer that has neither run nor been cancelled, and its index in the list of pending timers. */
 type Open = { readonly timer: Timer; at: number }
 
 export class Tasks {
   readonly #clock: Clock
   /**
-   * In any order. A `Set` would get a new table every few timers, and V8 links each table to the next. So all of them, and their timers,
-   * would stay until a full collection.
+   * The pending timers, in any order. A `Set` would get a new hash table every few timers, and V8 links each table to
+   * the next. All those tables and their timers would stay in memory until a full garbage collection.
    */
   readonly #open: Open[] = []
   readonly #soon = new Set<string>()
@@ -58,7 +59,7 @@ export class Tasks {
     this.#open[open.at] = last
   }
 
-  /** Like `after`, but does nothing while a task of that name waits: many causes, one run. */
+  /** Schedules `run` like `after`, unless a task of that name is already waiting. Many triggers thus cause one run. */
   soon(name: string, delayMs: number, run: () => void): void {
     if (this.#soon.has(name)) return
     this.#soon.add(name)
@@ -78,7 +79,7 @@ export class Tasks {
     return { cancel: () => timer.cancel() }
   }
 
-  /** Calls `run` before it returns, and then with at most `pauseMs` between two calls. */
+  /** Calls `run` synchronously, and then with at most `pauseMs` between two calls. */
   nowAndEvery(pauseMs: number, run: () => void): void {
     if (this.#isStopped) return
     run()
@@ -89,12 +90,15 @@ export class Tasks {
     return this.after(periodicPauseMs(this.#clock, pauseMs), run)
   }
 
-  /** The function `until` for a wait of the owner itself: after `stop` it never ends. */
+  /**
+   * Polls like the function `until`, but never calls `done` after `stop`. Use it for waits of the owning component
+   * itself.
+   */
   until<T>(limitMs: number, look: () => T, done: (seen: T) => void, lookMs?: number): void {
     if (!this.#isStopped) until(this, limitMs, look, done, lookMs)
   }
 
-  /** The same callback, which does nothing after `stop`. */
+  /** Wraps a callback so that it does nothing after `stop`. */
   guard<A extends unknown[]>(callback: (...args: A) => void): (...args: A) => void {
     return (...args) => {
       if (!this.#isStopped) callback(...args)
@@ -108,8 +112,9 @@ export class Tasks {
 }
 
 /**
- * For state that changes without an event, such as a copy of a log. Calls `done` with the first result of `look` that is truthy, at
- * once if there is one; after `limitMs` with its last result. It always ends, so a request that waits with it is answered.
+ * Polls state that changes without an event, such as a copy of a log. Calls `done` with the first truthy result of
+ * `look`, synchronously if possible, or with the last result after `limitMs`. The wait always ends, so a request that
+ * uses it is always answered.
  */
 export function until<T>(
   clock: Pick<Clock, 'nowMs' | 'after'>,
@@ -127,7 +132,10 @@ export function until<T>(
   next()
 }
 
-/** Bounds a wait: the returned callback calls `done` once. If it is not called within `limitMs`, `late` runs instead. */
+/**
+ * Adds a timeout to a callback. The returned function calls `done` at most once. If it is not called within `limitMs`,
+ * `late` runs instead.
+ */
 export function orAfter<A extends unknown[]>(
   clock: Pick<Clock, 'after'>,
   limitMs: number,
@@ -147,21 +155,24 @@ export function orAfter<A extends unknown[]>(
   }
 }
 
-/** The pause after `earlier` pauses in a row: each is twice as long as the one before, up to `maxMs`. For state that counts its failures. */
+/**
+ * Returns the exponential backoff after `earlier` consecutive pauses, which doubles from `minMs` up to `maxMs`. It
+ * suits callers that count their own failures.
+ */
 export const backoffMs = (minMs: number, maxMs: number, earlier: number): number =>
   Math.min(maxMs, minMs * 2 ** earlier)
 
 export type Backoff = { next(): number; reset(): void }
 
-/** Pauses between attempts, with a count of its own. */
+/** Returns an exponential backoff that counts the attempts itself. */
 export function backoff(minMs: number, maxMs: number): Backoff {
   let earlier = 0
   return { next: () => backoffMs(minMs, maxMs, earlier++), reset: () => void (earlier = 0) }
 }
 
 /**
- * Starts `run` for every item, `atOnce` of them at a time. `done` gets the results in the order of the items. Items that answer at once
- * do not grow the stack.
+ * Starts `run` for every item, `atOnce` of them at a time. `done` gets the results in the order of the items. Items
+ * that complete synchronously do not grow the stack.
  */
 export function all<I, R = void>(
   items: Iterable<I>,
@@ -188,7 +199,7 @@ export function all<I, R = void>(
   start()
 }
 
-/** `all`, one item after the other. */
+/** Works like `all`, but runs one item after the other. */
 export const oneByOne = <I, R = void>(
   items: Iterable<I>,
   run: (item: I, done: (result: R) => void) => void,
@@ -214,7 +225,7 @@ export function firstFound<I, R>(
   )
 }
 
-/** `oneByOne` for work that can fail: it ends with the first failure. */
+/** Runs fallible work for one item after the other, and stops at the first failure. */
 export function inOrder<I, R = void>(
   items: Iterable<I>,
   run: (item: I, done: Done<R>) => void,

@@ -1,18 +1,22 @@
 /**
- * What bytes between sites are for, and the port that counts them. Bytes are IP bytes, sent and received together, as a carrier bills
- * them. Each byte has exactly one purpose, so the purposes add up to the whole.
+ * The purposes by which traffic between sites is classified, and the port that counts the bytes. Bytes are IP bytes,
+ * sent and received together, as a carrier bills them. Each byte has exactly one purpose, so the purposes add up to the
+ * whole.
  */
 import type { PeerId } from './ids.ts'
 
 type Row = {
   readonly label: string
-  /** How the ids of its protocols begin. */
+  /** The prefixes of the protocol ids whose traffic has this purpose. */
   readonly protocols: readonly string[]
 }
 
 const godwit = (...names: string[]): string[] => names.map((name) => `/godwit/${name}/`)
 
-/** Keys are never renamed, and rows are added at the end only: records and samples list their counts in this order. */
+/**
+ * The purposes of traffic. Never rename a key, and add rows only at the end, because records and samples list their
+ * counts in this order.
+ */
 export const PURPOSE_ROWS = {
   membership: { label: 'membership', protocols: godwit('swim', 'compare', 'cards', 'removal') },
   digests: { label: 'digests', protocols: ['/meshsub/', '/floodsub/'] },
@@ -20,33 +24,36 @@ export const PURPOSE_ROWS = {
   pings: { label: 'pings', protocols: [...godwit('delay', 'pulse'), '/ipfs/ping/1.0.0'] },
   dht: { label: 'DHT', protocols: godwit('kad') },
   journal: { label: 'journal', protocols: godwit('journal') },
-  // Replicas, and the disks of a move, travel as images do: see `countAs` of a channel.
+  // Replicas and the disks of a move use the same protocols as images. A channel's `countAs` tells them apart.
   replicas: { label: 'replicas', protocols: [] },
   moves: { label: 'moves', protocols: godwit('move', 'passage', 'cost', 'speed') },
   images: { label: 'images', protocols: godwit('swarm', 'holdings') },
   commands: { label: 'commands', protocols: godwit('ask', 'guest') },
   relaying: { label: 'relaying', protocols: ['/libp2p/circuit/'] },
-  // Also handshakes, and every protocol without a row.
+  // This purpose also counts handshakes, and every protocol that no row lists.
   connections: { label: 'connections', protocols: godwit('join', 'reach', 'bulk') },
-  // Also the UDP of WireGuard, which does not pass through the peer.
+  // This purpose also counts WireGuard's UDP packets, which do not pass through the peer's process.
   networks: { label: 'networks', protocols: godwit('tunnel', 'packets') },
 } as const satisfies Readonly<Record<string, Row>>
 
 export type Purpose = keyof typeof PURPOSE_ROWS
 export const PURPOSES = Object.keys(PURPOSE_ROWS) as readonly Purpose[]
-/** In a record or a sample: room for those of later versions. */
+/** The most purposes in a record or a sample, with room for purposes that later versions add. */
 export const PURPOSES_MAX = 32
 export type ByPurpose = Record<Purpose, number>
 
 /** Port: counts what this peer exchanges with peers of other sites. */
 export type Meter = {
-  /** The bytes since the last call, without those of connections to peers for which `isOwnSite` holds. */
+  /** Returns the bytes exchanged since the last call, excluding connections to peers for which `isOwnSite` is true. */
   take(isOwnSite: (peer: PeerId) => boolean): ByPurpose
 }
 
 const known = new Map<string, Purpose>()
 
-/** `protocol` is one that this peer serves or speaks, so there are few of them. */
+/**
+ * Returns the purpose of a protocol's traffic. The cache stays small, because `protocol` is always a protocol that this
+ * peer serves or uses.
+ */
 export function purposeOf(protocol: string): Purpose {
   let purpose = known.get(protocol)
   if (purpose === undefined) {

@@ -21,12 +21,12 @@ export type Transport = {
    */
   send(to: PeerId, protocol: string, frame: Uint8Array, options?: { dial?: boolean }): void
 
-  /** Spares the first `send` to a connected peer the round trip that opens its stream. Nothing arrives there. */
+  /** Opens the stream to a connected peer in advance, which saves the first `send` a round trip. No frame is delivered. */
   prepare(to: PeerId, protocol: string): void
 
   /**
-   * One frame there, one frame back. Fails with PEER_UNREACHABLE, PEER_BUSY, TIMEOUT, or the failure that the peer
-   * replied. `moreMs` is asked whenever the time is over, and may prolong the wait.
+   * Sends one frame and waits for one frame in reply. Fails with PEER_UNREACHABLE, PEER_BUSY, TIMEOUT, or the failure
+   * that the peer replied. `moreMs` is called whenever the timeout expires, and may extend the wait.
    */
   request(
     to: PeerId,
@@ -38,12 +38,12 @@ export type Transport = {
   ): void
 
   /**
-   * Opens a long-lived channel for bulk, if possible on a connection of its own, so that Raft messages never wait
-   * behind a disk. One of an INTERACTIVE protocol shares the connection of Raft, and is never slowed down.
+   * Opens a long-lived channel for bulk data, if possible on a connection of its own, so that Raft messages never wait
+   * behind a disk transfer. A channel of an INTERACTIVE protocol shares Raft's connection, and is never throttled.
    */
   open(to: PeerId, protocol: string, done: Done<Channel>): void
 
-  /** Serves a protocol, once. Kinds of messages without a handler are refused. */
+  /** Registers the handlers of a protocol, at most once per protocol. Kinds of messages without a handler are refused. */
   serve(protocol: string, service: Service): void
 
   /** Replaces the admitted peers; `peers` has their known addresses. */
@@ -55,27 +55,39 @@ export type Transport = {
    */
   part(protocol: string, removalNotices: ReadonlyMap<PeerId, Uint8Array>): void
 
-  /** Replaces the caps on bulk. Bulk gives way to all other traffic also without caps. */
+  /** Replaces the bandwidth caps on bulk data. Bulk data yields to all other traffic even without caps. */
   shape(caps: readonly Cap[]): void
 
-  /** Says which connections stay open (keep-alive.ts). ALL_KEPT until it is called. */
+  /** Sets the peers to which connections stay open (keep-alive.ts). The default is ALL_KEPT. */
   keep(neighbours: Neighbours): void
 
   /** Connected peers, in order of their ids. */
   connected(): PeerId[]
-  /** Called when a peer's first connection opened, and when its last one closed. `isUnused`: because neither end needed it. */
+  /**
+   * Registers a handler that is called when the first connection to a peer opens and when the last connection closes.
+   * `isUnused` means that it closed because neither end needed it.
+   */
   watch(handler: (peer: PeerId, up: boolean, isUnused: boolean) => void): void
   /** The smoothed round-trip time to a connected peer, once it is measured. It outlasts a connection that was closed as unused. */
   rttMs(peer: PeerId): number | undefined
-  /** This is the quickest round trip since the peer is connected. A transport whose round trips do not vary leaves it out. */
+  /**
+   * Returns the shortest round trip since the peer connected. A transport whose round trips do not vary omits this
+   * method.
+   */
   minRttMs?(peer: PeerId): number | undefined
-  /** The part of the packets to a connected peer that are lost on the way, 0 to 1; undefined while it is not known. */
+  /**
+   * Returns the fraction of the packets to a connected peer that are lost, from 0 to 1, or undefined while it is not
+   * known.
+   */
   packetLoss(peer: PeerId): number | undefined
-  /** Bulk that was exchanged with a connected peer. The counts begin again when it connects again. */
+  /** Returns the bytes of bulk data exchanged with a connected peer. The counts restart when the peer reconnects. */
   bulkBytes(peer: PeerId): Bulk
-  /** How a connected peer is reached. */
+  /** Returns whether a connected peer is reached directly or through a relay. */
   path(peer: PeerId): Path | undefined
-  /** The IP address or name of a peer that is connected directly. Absent where peers have none. */
+  /**
+   * Returns the IP address or host name of a directly connected peer. A transport whose peers have no such address
+   * omits this method.
+   */
   hostOf?(peer: PeerId): string | undefined
   /** The addresses under which others may reach this peer, as multiaddrs with its peer id. */
   addresses(): string[]
@@ -88,15 +100,21 @@ export type Transport = {
 export type Neighbours = {
   /** The other peers of this peer's site. */
   readonly near: ReadonlySet<PeerId>
-  /** The peers that are dialled until they are connected. Undefined: all, or PEERS_KEPT_MAX of them. */
+  /** The peers that are dialled until they are connected. Undefined means all peers, up to PEERS_KEPT_MAX. */
   readonly standing: ReadonlySet<PeerId> | undefined
-  /** The peers of metered sites and those that go to sleep, which neither relay nor serve the DHT if others can. */
+  /**
+   * The peers of metered sites, and the peers whose hosts go to sleep. They neither relay nor serve the DHT if other
+   * peers can.
+   */
   readonly metered: ReadonlySet<PeerId>
 }
 
 export const ALL_KEPT: Neighbours = { near: new Set(), standing: undefined, metered: new Set() }
 
-/** Protocols whose channels carry what people type and see. Their ends keep little in flight. */
+/**
+ * The protocols whose channels carry interactive input and output, such as a console. Both ends keep little data in
+ * flight.
+ */
 export const INTERACTIVE: ReadonlySet<string> = new Set([GUEST])
 
 export type Path = 'direct' | 'relay'
@@ -105,7 +123,7 @@ export type Bulk = { readonly sentBytes: number; readonly receivedBytes: number 
 
 export type Service = {
   readonly frame?: (from: PeerId, frame: Uint8Array) => void
-  /** Call `reply` once, before the request times out. A failure is sent back unchanged. */
+  /** Handles a request. It must call `reply` once, before the request times out. A failure is sent back unchanged. */
   readonly request?: (from: PeerId, frame: Uint8Array, reply: Done<Uint8Array>) => void
   readonly channel?: (from: PeerId, channel: Channel) => void
 }
@@ -114,9 +132,9 @@ export type Service = {
 export type Channel = {
   readonly peer: PeerId
   /**
-   * Sends one frame: `head`, then `payload`. The payload is not copied and belongs to the channel from then on: it must
-   * not change, and the channel gives a lent one back (buffers.ts). False: the frame was taken, but send no more until
-   * `onDrain`.
+   * Sends one frame that consists of `head` followed by `payload`. The channel takes ownership of the payload without
+   * copying it: the caller must not change it, and the channel returns a pooled buffer to its pool (buffers.ts). A
+   * result of false means that the frame was accepted, but the caller must wait for `onDrain` before it sends more.
    */
   send(head: Uint8Array, payload?: Uint8Array): boolean
   onFrame(handler: (frame: Uint8Array) => void): void
@@ -124,11 +142,17 @@ export type Channel = {
   /** Called once, when either side closed the channel or the link failed; no frames follow. */
   onClose(handler: () => void): void
   close(): void
-  /** Limits what is received by this bucket, which several channels may share. */
+  /** Limits the channel's receiving rate with a token bucket, which several channels may share. */
   limit(bucket: Bucket): void
-  /** Counts its further bytes under this purpose, instead of that of its protocol. Absent where a channel has only one use. */
+  /**
+   * Counts the channel's further bytes under this purpose instead of its protocol's purpose. A channel that has only
+   * one use omits this method.
+   */
   countAs?(purpose: Purpose): void
-  /** While this channel is open, bulk to its peer is not paced by the link's delay. Caps still hold, and queues stay bounded. */
+  /**
+   * Turns off delay-based pacing of bulk data to the peer while this channel is open. Caps still apply, and queues stay
+   * bounded.
+   */
   stopPacing?(): void
   /** Bytes on the wire, with framing, without encryption and TCP. */
   sentBytes(): number

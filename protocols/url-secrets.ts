@@ -4,11 +4,11 @@
  */
 
 const URL_IN_TEXT = /[a-z][a-z0-9+.-]{0,31}:\/\/[^\s"'<>]+|magnet:\?[^\s"'<>]+/gi
-/** Of a magnet link: what is fetched, how it is called, how large it is. */
+/** The parameters of a magnet link that are not redacted: the content's hash, name and size. */
 const SAID = new Set(['xt', 'dn', 'xl'])
 const DRAWN = /^(?=(?:\D*\d){2})[A-Za-z0-9]{20,}$/
 
-/** `text` with every URL in it cut. What was cut stays as it is. */
+/** Returns `text` with the secrets of every URL redacted. Redacting the result again changes nothing. */
 export const withoutSecrets = (text: string): string => text.replaceAll(URL_IN_TEXT, withoutSecret)
 
 function withoutSecret(url: string): string {

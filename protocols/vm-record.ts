@@ -15,20 +15,26 @@ import { renewal } from './renewal.ts'
 
 export const VM_RECORD = {
   name,
-  /** JSON (node/vm/stored-spec.ts). */
+  /** The VM's spec as JSON (node/vm/stored-spec.ts). */
   spec: text(SPEC_BYTES_MAX),
   wanted: oneOf('running', 'stopped'),
-  /** On networks that span sites. They are not in the spec, so a copy of the VM gets its own. */
+  /**
+   * The VM's addresses on networks that span sites. They are not in the spec, so a copy of the VM gets its own
+   * addresses.
+   */
   addresses: since(NETWORKS, optional(issuedAddresses)),
   renewal: since(FLEETS, optional(renewal)),
-  /** Changes when its disks go back to a recovery point. A guest of machine layout 4 sees that. */
+  /**
+   * An id that changes whenever the VM's disks are restored to a recovery point. A guest of machine layout 4 sees the
+   * change as a new VM generation id.
+   */
   restoredBy: since(STACKS, optional(text(64))),
 }
 export type VmRecord = RecordOf<typeof VM_RECORD>
 
 /**
- * The fields of a shape that carries the record: `own`, then the record's others. Released shapes name the first three among their own,
- * because the position of a field is part of their bytes.
+ * Returns the fields of a shape that carries a VM's record: first `own`, then the remaining fields of the record.
+ * Released shapes list `name`, `spec` and `wanted` in `own`, because the order of fields is part of their encoding.
  */
 export const withVmRecord = <F extends Fields>(own: F): Omit<typeof VM_RECORD, keyof F> & F => ({
   ...own,
@@ -36,7 +42,10 @@ export const withVmRecord = <F extends Fields>(own: F): Omit<typeof VM_RECORD, k
   ...own,
 })
 
-/** Copies the record out of any shape that carries it. Never list its fields: a new one would be lost there. */
+/**
+ * Copies a VM's record out of any value that carries it. Use this function instead of listing the fields, which would
+ * drop any field that is added later.
+ */
 export function recordOf(vm: Readonly<VmRecord>): VmRecord {
   const record: Record<string, unknown> = {}
   for (const key in VM_RECORD) if (key in vm) record[key] = vm[key as keyof VmRecord]

@@ -1,6 +1,7 @@
 /**
- * Twin of the port of backups, for one life of a peer. It passes test/contracts/backups.ts. Each request to a place takes time, so a
- * peer or the place can fail between two of them. As in a real repository, the record of a backup is written last.
+ * A fake of the backups port, for one run of a peer's process. It passes test/contracts/backups.ts. Each request to a
+ * repository takes time, so a peer or the repository can fail between two requests. As in a real repository, the record
+ * of a backup is written last.
  */
 import { type Routine, Runner, sleep } from '../node/base/routine.ts'
 import type { ImageId } from '../protocols/ids.ts'
@@ -18,14 +19,14 @@ import { outcomeOf } from './outcome-of.ts'
 import type { Life } from './peer-process.ts'
 import type { KnownPlace, SimPlaces, SimRepository } from './places.ts'
 
-/** To read or write a record, and to do so with the data of an image. */
+/** The time that it takes to read or write a record, and to read or write the data of an image. */
 const MS = { record: 20, image: 300 }
 const LOST = 'a part of its data is missing'
 
 type Ports = {
   readonly life: Life
   readonly places: SimPlaces
-  /** Outlives the peer. */
+  /** The repositories that this host knows. The map survives restarts of the peer. */
   readonly known: Map<string, KnownPlace>
   readonly stores: Stores
 }
@@ -41,7 +42,7 @@ export class SimBackups implements Backups {
     this.#runner = new Runner(ports.life.clock)
   }
 
-  /** A simulated place answers or fails; it never hangs. */
+  /** Returns false, because a simulated repository answers or fails but never hangs. */
   isSilent = (): boolean => false
 
   open: Backups['open'] = (place, opening, done) =>
@@ -157,10 +158,10 @@ export class SimBackups implements Backups {
   }
 }
 
-/** A record as a real repository reads it back. */
+/** Returns a record as a real repository would read it back, after a round trip through JSON. */
 const asStored = <T>(shape: Shape<T>, value: T): T => shape(JSON.parse(JSON.stringify(value)), 'a record')
 
-/** Undefined unless all of it is there. */
+/** Returns an image from a repository, or undefined if its manifest or any chunk is missing. */
 function imageIn({ frames, manifests }: SimRepository, image: ImageId): SimGuestImage | undefined {
   const manifest = manifests.get(image)
   if (manifest === undefined) return undefined

@@ -12,13 +12,22 @@ import { STUDY } from './study/seed.ts'
 
 type Runs<Job, Seed extends Report> = Pick<Kind<Job, Seed, unknown, Promise<Seed> | Seed>, 'name' | 'run'>
 
-/** A function cannot be sent to another thread, so the thread looks up the kind by its name. */
+/**
+ * The kinds of simulation. A worker thread looks up its kind here by name, because a function cannot be sent to another
+ * thread.
+ */
 const KINDS: readonly Runs<never, Report>[] = [PEERS, CHAIN, CORES, STUDY]
 
 type Work = { readonly kind: string; readonly job: unknown; readonly seed: number }
-/** Tells this thread's module that it is one of ours: other modules that start threads load this file, too. */
+/**
+ * The `workerData` that marks a worker thread started by this file. Threads that other modules start load this file
+ * too.
+ */
 const OURS = 'simulations'
-/** Heap for new objects, four times a thread's default. Garbage is then collected less often, which saves a twentieth of the time. */
+/**
+ * The size of a thread's young-generation heap, four times the default. Less frequent garbage collection saves 5 % of
+ * the time.
+ */
 const YOUNG_MIB = 192
 
 /** Runs a seed in this thread. */
@@ -28,7 +37,10 @@ export const runHere = <Job, Seed extends Report, Total, Ran>(
   seed: number,
 ): Ran => kind.run(job, seed, threadCpuMs)
 
-/** @param onReport Called with the report of each seed, in the order in which they finish. */
+/**
+ * Runs all seeds of a job and returns their combined result. @param onReport Called with the report of each seed, in
+ * the order in which they finish.
+ */
 export async function runBatch<Job extends Range, Seed extends Report, Total>(
   kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,
   job: Job,
@@ -61,7 +73,7 @@ export async function runBatch<Job extends Range, Seed extends Report, Total>(
   return kind.total(job, reports, performance.now() - started)
 }
 
-/** A thread for one seed after another, of any kind. Whoever starts it ends it. */
+/** A worker thread that runs one seed after another, of any kind of simulation. Its creator must call `end`. */
 export class Thread {
   readonly #worker = new Worker(new URL(import.meta.url), {
     workerData: OURS,
@@ -91,7 +103,7 @@ function threadCpuMs(): number {
   return (user + system) / 1_000
 }
 
-/** The other end of `Thread`. */
+/** Runs, inside the worker, the seeds that `Thread` sends. */
 function serve(): void {
   parentPort?.on('message', ({ kind, job, seed }: Work) => {
     const simulation = KINDS.find(({ name }) => name === kind)

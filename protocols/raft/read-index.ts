@@ -29,7 +29,10 @@ export function read(raft: Raft, token: number): void {
   ask(raft, serial)
 }
 
-/** At the leader: a follower asks. A repeated question is a new read, and the follower takes the first answer. */
+/**
+ * Handles a follower's request for a read index. The leader treats a repeated request as a new read, and the follower
+ * uses the first answer.
+ */
 export function handleReadIndex(raft: Raft, { from: peer, life, serial }: MessageOf<'MsgReadIndex'>): void {
   if (raft.role === 'leader' && waiting(raft) < READS_MAX) {
     return take(raft, { kind: 'remote', peer, life, serial })
@@ -46,7 +49,10 @@ export function handleReadIndexResponse(raft: Raft, message: MessageOf<'MsgReadI
   else reading.ready.push({ token, index: message.index })
 }
 
-/** At a follower, once per heartbeat interval, because question or answer may be lost. */
+/**
+ * Repeats a follower's unanswered requests for a read index. It runs once per heartbeat interval, because a request or
+ * its answer may be lost.
+ */
 export function askAgain(raft: Raft): void {
   for (const serial of raft.reading.forwarded.keys()) ask(raft, serial)
 }
@@ -57,7 +63,10 @@ function ask(raft: Raft, serial: number): void {
 
 const waiting = ({ reading }: Raft): number => reading.pending.length + reading.postponed.length
 
-/** Until then a new leader does not know which entries earlier leaders have committed. */
+/**
+ * Returns whether an entry of the current term is committed. Until then, a new leader does not know which entries
+ * earlier leaders have committed.
+ */
 export const hasCommittedInTerm = ({ log, term }: Raft): boolean => termAt(log, log.commit) === term
 
 function take(raft: Raft, asker: Asker): void {
@@ -69,7 +78,10 @@ function take(raft: Raft, asker: Asker): void {
   if (reading.confirmed === reading.asked) nextRound(raft)
 }
 
-/** Entries were committed. If they were the first of this term, the postponed reads start. */
+/**
+ * Starts the postponed reads once the first entry of this term is committed. It is called whenever the commit index
+ * advances.
+ */
 export function releasePostponed(raft: Raft): void {
   if (raft.reading.postponed.length === 0 || !hasCommittedInTerm(raft)) return
   for (const asker of raft.reading.postponed.splice(0)) take(raft, asker)
@@ -81,7 +93,10 @@ function nextRound(raft: Raft): void {
   countPositions(raft)
 }
 
-/** Sends heartbeats to all members. They carry the newest position, so a lost round is repeated by the next one. */
+/**
+ * Sends heartbeats to all members. Every heartbeat carries the newest read position, so the next round makes up for a
+ * lost round.
+ */
 export function broadcastHeartbeat(raft: Raft): void {
   advancePosition(raft)
   for (const peer of raft.progress.keys()) sendHeartbeat(raft, peer)
@@ -108,7 +123,7 @@ function sendHeartbeat(raft: Raft, peer: MemberId): void {
   })
 }
 
-/** At the leader: a member has acknowledged a position. */
+/** Records at the leader that a member has acknowledged a read position. */
 export function acknowledgePosition(raft: Raft, peer: MemberId, position: number): void {
   const progress = raft.progress.get(peer)
   if (progress === undefined || position <= progress.read) return
@@ -116,7 +131,10 @@ export function acknowledgePosition(raft: Raft, peer: MemberId, position: number
   countPositions(raft)
 }
 
-/** Counts the acknowledgements; also called after a configuration change, when other members count. */
+/**
+ * Answers the reads whose position a quorum has acknowledged. It is also called after a configuration change, which
+ * changes the quorum.
+ */
 export function countPositions(raft: Raft): void {
   const { reading, configuration, progress, config } = raft
   const reached = (peer: MemberId): number =>
@@ -139,7 +157,7 @@ function answer(raft: Raft, index: number, asker: Asker): void {
   }
 }
 
-/** Reads whose index is applied. */
+/** Removes the confirmed reads whose index is applied, and returns a `read-ready` effect for each. */
 export function takeReady({ reading, log }: Raft): RaftEffect[] {
   if (reading.ready.length === 0) return []
   const done = reading.ready.filter(({ index }) => index <= log.applied)
@@ -147,7 +165,7 @@ export function takeReady({ reading, log }: Raft): RaftEffect[] {
   return done.map(({ token, index }) => ({ kind: 'read-ready', token, index }))
 }
 
-/** The leader or the term has changed: waiting clients are refused at once, and can ask again. */
+/** Refuses all waiting reads after the leader or the term has changed, so that their clients can retry at once. */
 export function failReads(raft: Raft): void {
   const { reading } = raft
   const tokens = [

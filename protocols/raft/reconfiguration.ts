@@ -50,7 +50,10 @@ function faultOf({ configuration }: Raft, change: ConfigurationChange): string |
     : undefined
 }
 
-/** Called when the entry is applied. An entry that breaks a rule changes nothing, on all members alike. */
+/**
+ * Switches to the configuration that results from an applied entry. An invalid change has no effect, on all members
+ * alike.
+ */
 export function switchConfiguration(raft: Raft, index: number, data: Uint8Array): void {
   const outcome = changed(raft.configuration, decodeChange(data))
   if ('refused' in outcome) return

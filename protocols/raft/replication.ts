@@ -4,8 +4,8 @@
  *
  * A site of two hosts has one voter and one learner (design.md, section 2). There the leader commits an entry only when
  * every learner that is *in sync* has it as well. A learner falls out of sync when it was silent for an election
- * timeout, did not store the entries of one, or lost its connection. It is in sync again when it has all committed
- * entries, or all that existed an election timeout ago.
+ * timeout, took longer than an election timeout to store an entry, or lost its connection. It is in sync again when it
+ * has all committed entries, or all that existed an election timeout ago.
  */
 import {
   INFLIGHT_APPEND_BYTES_MAX,
@@ -33,14 +33,15 @@ export function becomeLeader(raft: Raft): void {
   // Configuration changes in the log may still be committed. No other change may be proposed until they are applied.
   raft.lastChangeIndex = last
   trackMembers(raft, last + 1, false)
-  // An empty entry of the new term: when it is committed, all entries before it are (section 8).
+  // The leader appends an empty entry of the new term. Committing it commits all entries before it (section 8).
   append(raft, 'normal', new Uint8Array())
   broadcastAppend(raft)
 }
 
 /**
- * Keeps the progress of exactly the members of the present configuration, in order of ids. For new members `next` is
- * the first index to probe, and `active` says whether they count as active until the next quorum check.
+ * Makes the leader track the progress of exactly the members of the current configuration, in order of their ids. For
+ * new members, `next` is the first index to probe, and `active` says whether they count as active until the next quorum
+ * check.
  */
 export function trackMembers(raft: Raft, next: number, active: boolean): void {
   const { config, configuration, progress } = raft
@@ -59,7 +60,10 @@ export function trackMembers(raft: Raft, next: number, active: boolean): void {
   countOwn(raft)
 }
 
-/** Accepted proposals share one message to each follower, up to its size; the others follow as it answers. */
+/**
+ * Appends the acceptable proposals and sends them to each follower in one message. Entries that exceed the size of a
+ * message are sent as the follower answers.
+ */
 export function propose(raft: Raft, proposals: readonly Proposal[]): void {
   let taken = 0
   for (const { token, data } of proposals) {
@@ -70,7 +74,7 @@ export function propose(raft: Raft, proposals: readonly Proposal[]): void {
   if (taken > 0) broadcastAppend(raft)
 }
 
-/** Refuses a proposal that the leader cannot take now, or ever. */
+/** Returns whether the leader can accept a proposal. If it cannot, emits a refusal with the reason. */
 export function mayPropose(raft: Raft, token: number, data: Uint8Array): boolean {
   const why = whyNot(raft, data)
   if (why !== undefined) refuse(raft, token, why)
@@ -89,8 +93,9 @@ function whyNot(
 }
 
 /**
- * One proposal is always accepted, so that a large one does not block the group for ever. So is one without data, which
- * leaves a joint configuration.
+ * Returns whether too many entries or bytes are uncommitted to accept a proposal. The byte limit does not apply while
+ * no bytes are uncommitted, so that a large proposal cannot be blocked for ever. Nor does it apply to a proposal
+ * without data, which leaves a joint configuration.
  */
 function isBusy({ log, uncommittedBytes }: Raft, bytes: number): boolean {
   if (logs.lastIndex(log) - log.commit >= PROPOSALS_MAX) return true
@@ -111,11 +116,14 @@ export function append(raft: Raft, kind: Entry['kind'], data: Uint8Array): numbe
   return index
 }
 
-/** Entries count as uncommitted until they are applied, so that a slow state machine slows its clients down. */
+/**
+ * Subtracts applied entries from the leader's uncommitted bytes. Entries count until they are applied, so that a slow
+ * state machine slows its clients down.
+ */
 export function countApplied(raft: Raft, from: number, to: number): void {
   if (raft.role !== 'leader') return
   const bytes = logs.slice(raft.log, from, to).reduce((sum, { data }) => sum + data.length, 0)
-  // Entries of earlier leaders were not counted.
+  // Entries of earlier leaders were never added to the count, so the difference can be negative.
   raft.uncommittedBytes = Math.max(0, raft.uncommittedBytes - bytes)
 }
 
@@ -123,7 +131,10 @@ export function broadcastAppend(raft: Raft): void {
   for (const member of raft.progress.keys()) sendAppend(raft, member)
 }
 
-/** @returns Whether a message was sent. `ifEmpty`: also without entries, for the commit index. */
+/**
+ * Sends a member its next entries, or a snapshot if they are compacted. With `ifEmpty`, it also sends a message without
+ * entries, which carries the commit index. @returns Whether a message was sent.
+ */
 export function sendAppend(raft: Raft, to: MemberId, ifEmpty = true): boolean {
   const progress = raft.progress.get(to)
   if (to === raft.config.self || progress === undefined || flow.isPaused(progress)) return false
@@ -168,12 +179,16 @@ export function handleAppendResponse(raft: Raft, message: MessageOf<'MsgAppResp'
 }
 
 /**
- * In a busy group a member never has the newest entry, so it counts as in sync under the same rule that keeps it there.
+ * Returns whether a member has all entries that existed at the last quorum check. That is enough to become in sync, as
+ * it is to stay in sync, because in a busy group a member never has the newest entry.
  */
 const keepsUp = ({ match, lastIndexAtCheck }: flow.Progress): boolean =>
   lastIndexAtCheck > 0 && match >= lastIndexAtCheck
 
-/** The logs match at `index`: from now on entries are sent without waiting for answers. */
+/**
+ * Records that a follower's log matches at `index`. From then on, the leader sends it entries without waiting for
+ * answers.
+ */
 function matched({ log }: Raft, progress: flow.Progress, index: number): void {
   if (progress.state === 'replicate') return flow.freeInflight(progress, index)
   const { pendingSnapshot: pending } = progress
@@ -182,7 +197,10 @@ function matched({ log }: Raft, progress: flow.Progress, index: number): void {
   flow.becomeReplicate(progress)
 }
 
-/** Both sides skip all entries of terms that cannot match, so one answer is enough for each term. */
+/**
+ * Retries a rejected append at a lower index. Both sides skip all entries of terms that cannot match, so one round trip
+ * is enough for each term.
+ */
 function handleRejection(raft: Raft, progress: flow.Progress, message: MessageOf<'MsgAppResp'>): void {
   const { index, rejectHint, logTerm, from } = message
   const hint = logTerm > 0 ? logs.findConflictByTerm(raft.log, rejectHint, logTerm).index : rejectHint
@@ -199,14 +217,15 @@ export function handleHeartbeatResponse(raft: Raft, message: MessageOf<'MsgHeart
   noteLevel(raft, progress, message)
   progress.paused = false
   if (progress.pendingSnapshot !== undefined) resumeSnapshot(raft, from, progress.pendingSnapshot)
-  // Finds lost appends: a follower that got none does not answer them.
+  // Sending another append reveals lost appends, which the follower never saw and so cannot reject.
   else if (progress.match < logs.lastIndex(raft.log) || progress.state === 'probe') sendAppend(raft, from)
   acknowledgePosition(raft, from, read)
 }
 
 /**
- * A late answer may carry the level from before a restart with an older version. Raising the group to it would halt
- * that member (features.ts). So only answers to newer heartbeats count, and none from before the last quorum check.
+ * Records the feature level that a member reports. A late answer may carry the level from before a restart with an
+ * older version, and raising the group to that level would halt the member (features.ts). So an answer counts only if
+ * its heartbeat is newer than both the last answered heartbeat and the last quorum check.
  */
 function noteLevel(
   { beatsAtCheck }: Raft,
@@ -216,18 +235,21 @@ function noteLevel(
   if (beat > Math.max(progress.beat, beatsAtCheck)) Object.assign(progress, { beat, level })
 }
 
-/** The connection is lost, with all messages in flight. */
+/** Handles the loss of the connection to a member, which also loses all messages in flight. */
 export function handleUnreachable(raft: Raft, member: MemberId): void {
   const progress = raft.progress.get(member)
   if (progress === undefined) return
   if (progress.state === 'replicate') flow.becomeProbe(progress)
-  // Sending continues from the last acknowledged part, when the peer answers a heartbeat.
+  // The snapshot resumes from the last acknowledged part when the member next answers a heartbeat.
   if (progress.pendingSnapshot !== undefined) progress.pendingSnapshot.idleBeats = Infinity
   progress.inSync = false
   advanceCommit(raft)
 }
 
-/** A snapshot was sent by other means, and has arrived or failed. The leader waits for the member's next message. */
+/**
+ * Handles the report that a snapshot sent outside Raft has arrived or failed. The leader then waits for the member's
+ * next message.
+ */
 export function handleSnapshotReport(raft: Raft, member: MemberId, finished: boolean): void {
   const progress = raft.progress.get(member)
   if (progress?.pendingSnapshot === undefined) return
@@ -235,7 +257,7 @@ export function handleSnapshotReport(raft: Raft, member: MemberId, finished: boo
   progress.paused = true
 }
 
-/** A write of this member is durable. */
+/** Counts the leader's own log toward the quorum after one of its writes has become durable. */
 export function handleOwnWrite(raft: Raft): void {
   if (raft.role !== 'leader') return
   countOwn(raft)
@@ -248,7 +270,7 @@ function countOwn({ progress, config, log }: Raft): void {
     flow.becomeReplicate(own)
 }
 
-/** Commits what a quorum has, and tells all members. @returns Whether the commit index moved. */
+/** Commits the entries that a quorum has stored, and tells all members. @returns Whether the commit index moved. */
 export function advanceCommit(raft: Raft): boolean {
   const { log, term } = raft
   const index = committable(raft)

@@ -12,7 +12,8 @@ export function becomeFollower(raft: Raft, term: number, leader: MemberId): void
 }
 
 /**
- * Asks whether it could win. Term, vote and timer stay, so an attempt that fails disturbs no leader and writes nothing.
+ * Enters the pre-vote phase, in which the member asks whether it could win an election. Term, vote and timer are
+ * unchanged, so a failed attempt disturbs no leader and writes nothing.
  */
 export function becomePreCandidate(raft: Raft): void {
   raft.role = 'pre-candidate'
@@ -22,12 +23,12 @@ export function becomePreCandidate(raft: Raft): void {
   failReads(raft)
 }
 
-/** Another member leads this term, or no leader is known. The election timer keeps running. */
+/** Records which other member leads this term, or with '' that no leader is known. The election timer keeps running. */
 export function setLeader(raft: Raft, leader: MemberId): void {
   if (raft.leader === leader) return
   raft.leader = leader
   raft.restTicks = 0
-  // A staggered timeout depends on who leads; a random one stays.
+  // A staggered timeout depends on which member leads, so it is computed again. A random timeout is kept.
   if (raft.timing.staggerTicks !== undefined) drawElectionTimeout(raft)
   failReads(raft)
 }
@@ -51,16 +52,19 @@ export function enter(raft: Raft, role: Raft['role'], leader: MemberId): void {
   resetElectionTimer(raft)
 }
 
-/** Draws a new timeout each time, so that two candidates that split the vote once do not split it again. */
+/**
+ * Restarts the election timer with a new timeout, so that two candidates that split the vote once do not split it
+ * again.
+ */
 function resetElectionTimer(raft: Raft): void {
   raft.electionElapsed = 0
   drawElectionTimeout(raft)
 }
 
 /**
- * Random, as in Raft's paper. With an agreed stagger the followers of a leader campaign in order of their ids instead:
- * when the second one's timeout ends it has heard from the first, so votes are seldom split. A member that has
- * campaigned in vain uses random timeouts.
+ * Chooses the election timeout, which is random by default, as in the Raft paper. If the group has agreed on a stagger,
+ * the followers of a leader campaign in order of their ids instead. The second follower then hears from the first
+ * before its own timeout ends, so votes are seldom split. A member whose campaign has failed uses random timeouts.
  */
 export function drawElectionTimeout(raft: Raft): void {
   const { config, configuration, leader, role, timing } = raft

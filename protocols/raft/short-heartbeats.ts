@@ -1,11 +1,12 @@
 /**
- * Header compression for heartbeats. Nine tenths of one name the mesh, the group and both members, and are the same each time. Once a
- * follower has answered a whole heartbeat, both ends know that header, and name it by its hash:
+ * Header compression for heartbeats. Nine tenths of a heartbeat's bytes name the mesh, the group and both members, and
+ * are the same each time. Once a follower has answered a whole heartbeat, both ends know that header, and name it by
+ * its hash:
  *
  *   0xc1, which MessagePack never uses | hash of the header (6) | MessagePack of [read, beat] or [read, beat, commit, restTicks]
  *
- * The receiver restores the message exactly, so Raft sees no difference. A frame with an unknown hash is dropped, like a lost one, and
- * a leader sends whole heartbeats again when a follower has reconnected or stopped answering.
+ * The receiver restores the message exactly, so Raft sees no difference. A frame with an unknown hash is dropped, like
+ * a lost one, and a leader sends whole heartbeats again when a follower has reconnected or stopped answering.
  */
 import { hash } from 'node:crypto'
 import { codec } from '../codec.ts'
@@ -16,20 +17,26 @@ import { integer, list } from '../shape.ts'
 import { type Message, message, type MessageOf } from './messages.ts'
 
 type Beat = MessageOf<'MsgHeartbeat' | 'MsgHeartbeatResp'>
-/** The last whole answer that was sent or received. It has all that does not change. */
+/**
+ * A header that both peers know. It is kept as the last uncompressed heartbeat response that was sent or received,
+ * which has all constant fields.
+ */
 type Known = {
   readonly answer: MessageOf<'MsgHeartbeatResp'>
   readonly key: Buffer
   readonly isLeader: boolean
-  /** Short frames that may be sent: by a leader until it needs an answer, by a follower one for each that it got. */
+  /**
+   * The number of short frames that may still be sent. A leader's credit is renewed by each response. A follower may
+   * send one short response for each short heartbeat.
+   */
   credit: number
 }
-/** By the other peer, then by group. */
+/** The known headers, keyed by the other peer and then by group. */
 export type Headers = Map<PeerId, Map<string, Known>>
 
 const MARK = 0xc1
 const KEY_BYTES = 6
-/** More heartbeats than are in flight on a slow link. */
+/** The most short heartbeats that a leader sends without a response. Fewer than this are in flight even on a slow link. */
 const UNANSWERED_MAX = 8
 
 const counters = codec('short heartbeat', list(integer(0, 2 ** 52), 4), 40)
@@ -46,7 +53,10 @@ export function encode(headers: Headers, to: PeerId, sent: Message): Uint8Array 
   return Uint8Array.of(MARK, ...known.key, ...counters.encode([sent.read, sent.beat, ...more]))
 }
 
-/** Undefined for an unknown header. @throws GodwitError as every decoder does. */
+/**
+ * Decodes a short or uncompressed frame. Returns undefined for a short frame with an unknown header. @throws
+ * GodwitError as every decoder does.
+ */
 export function decode(headers: Headers, from: PeerId, frame: Uint8Array): Message | undefined {
   if (frame[0] !== MARK) return message.decode(frame)
   const [read = 0, beat = 0, commit = 0, rest = 0] = counters.decode(frame.subarray(1 + KEY_BYTES))
@@ -64,7 +74,10 @@ export function decode(headers: Headers, from: PeerId, frame: Uint8Array): Messa
   return { kind: 'MsgHeartbeat', ...header, commit, read, beat, ...(rest > 0 && { restTicks }) }
 }
 
-/** A group of this peer has accepted the message. Others are not remembered, which bounds the memory. */
+/**
+ * Remembers the header of a heartbeat response that a group of this peer has accepted. Rejected messages are not
+ * remembered, which bounds the memory.
+ */
 export function accepted(headers: Headers, from: PeerId, received: Message): void {
   if (received.kind === 'MsgHeartbeatResp') remember(headers, from, received, true)
 }

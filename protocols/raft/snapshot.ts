@@ -20,7 +20,10 @@ import { becomeFollower } from './roles.ts'
 import type { Snapshot } from './types.ts'
 import { installSnapshot } from './writes.ts'
 
-/** Takes a snapshot of the own state machine. One that is too old, too new or too large is ignored. */
+/**
+ * Stores a snapshot of this member's state machine and compacts the log. A snapshot that is too old, too new or too
+ * large is ignored.
+ */
 export function makeSnapshot(raft: Raft, index: number, data: Uint8Array): void {
   const { log, snapshot, configurations } = raft
   const term = logs.termAt(log, index)
@@ -34,7 +37,10 @@ export function makeSnapshot(raft: Raft, index: number, data: Uint8Array): void 
   logs.compact(log, Math.max(log.base.index, index - (raft.config.entriesKept ?? LOG_ENTRIES_KEPT)))
 }
 
-/** At the leader. An inactive follower gets nothing: the parts would only fill the link's queues. */
+/**
+ * Starts sending the leader's snapshot to a follower, and returns whether it did. An inactive follower gets nothing,
+ * because the parts would only fill the link's queues.
+ */
 export function startSnapshot(raft: Raft, to: MemberId, progress: Progress): boolean {
   if (!progress.recentActive) return false
   becomeSnapshot(progress, raft.snapshot, crc32(raft.snapshot.data))
@@ -59,7 +65,10 @@ function sendParts(raft: Raft, to: MemberId, pending: PendingSnapshot): void {
   }
 }
 
-/** A follower that answers heartbeats, but has not acknowledged a part for two of them, has lost parts. */
+/**
+ * Resends the unacknowledged parts of a snapshot. They count as lost when the follower answers heartbeats but has
+ * acknowledged no part for two heartbeat intervals.
+ */
 export function resumeSnapshot(raft: Raft, to: MemberId, pending: PendingSnapshot): void {
   if (pending.idleBeats < 2) return
   rewind(pending, pending.acknowledged)
@@ -74,8 +83,9 @@ export function handleSnapshotStatus(raft: Raft, message: MessageOf<'MsgSnapStat
   const { pendingSnapshot: pending } = progress
   if (pending === undefined || pending.snapshot.index !== index) return
   if (offset === pending.acknowledged || offset > pending.snapshot.data.length) return
-  // The receiver has restarted, or the checksum was wrong, or this answer is late. Sending restarts there with the next
-  // heartbeat: at once, a permanent fault would cause a loop at the speed of the network.
+  // A lower offset means that the receiver has restarted, the checksum was wrong, or this answer is late. Sending
+  // restarts at that offset only with the next heartbeat. Otherwise a permanent fault would cause a loop at the speed
+  // of the network.
   if (offset < pending.acknowledged) {
     pending.acknowledged = offset
     pending.idleBeats = Infinity
@@ -93,12 +103,12 @@ function rewind(pending: PendingSnapshot, offset: number): void {
   pending.ended = false
 }
 
-/** At the follower. */
+/** Receives one part of a snapshot at a follower, and installs the snapshot once it is complete. */
 export function handleSnapshot(raft: Raft, message: MessageOf<'MsgSnap'>): void {
   const { log } = raft
   const { from: to, index, logTerm, offset, data } = message
   if (index <= log.commit || logs.matches(log, index, logTerm)) {
-    // The log has the snapshot's last entry, and maybe later ones, so it stays.
+    // The log already has the snapshot's last entry, and maybe later entries, so the snapshot is not needed.
     raft.incoming = undefined
     commitTo(raft, index)
     return acknowledge(raft, to, log.commit)
@@ -113,7 +123,7 @@ export function handleSnapshot(raft: Raft, message: MessageOf<'MsgSnap'>): void 
   send(raft, { kind: 'MsgSnapStatus', to, index, offset: raft.incoming?.offset ?? 0 })
 }
 
-/** The parts that have arrived of this snapshot; parts of another one are dropped. */
+/** Returns the parts received so far of the snapshot that the message names. Parts of any other snapshot are dropped. */
 function incomingOf(raft: Raft, { index, logTerm, total, checksum }: MessageOf<'MsgSnap'>): Incoming {
   const known = raft.incoming
   const isSame = known?.index === index && known.logTerm === logTerm && known.checksum === checksum
@@ -140,7 +150,7 @@ function install(raft: Raft, message: MessageOf<'MsgSnap'>, { parts, total }: In
 
 /** Replaces the log by another member's snapshot. */
 export function replaceBySnapshot(raft: Raft, snapshot: Snapshot): void {
-  // A candidate has counted votes by the old configuration.
+  // A candidate steps down, because it has counted its votes under the old configuration.
   if (raft.role !== 'follower') becomeFollower(raft, raft.term, '')
   raft.snapshot = snapshot
   raft.configuration = snapshot.configuration

@@ -20,46 +20,55 @@ import type {
 
 export type Raft = {
   readonly config: RaftConfig
-  /** Random: tells reads of this process from those before a restart. */
+  /** A random number that distinguishes the reads of this process from reads before a restart. */
   readonly life: number
   role: Role
   term: number
   vote: MemberId
-  /** Empty when none is known. */
+  /** The current leader, or an empty string when no leader is known. */
   leader: MemberId
   readonly log: Log
-  /** The newest snapshot, own or received. */
+  /** The newest snapshot, whether this member made it or received it. */
   snapshot: Snapshot
   /** The configuration in force: the snapshot's, changed by each applied entry. */
   configuration: Configuration
-  /** Configurations since the snapshot, because the next snapshot needs the one at its own index. */
+  /** The configurations applied since the snapshot. The next snapshot needs the configuration at its own index. */
   configurations: { readonly index: number; readonly configuration: Configuration }[]
 
-  /** As configured, until the group agrees on another timing. */
+  /** The heartbeat and election timing. It comes from `config` until the group agrees on another timing. */
   timing: Timing
-  /** Ticks since the last message of the leader, vote or campaign; at a leader, since the last quorum check. */
+  /**
+   * The ticks since this member last heard from the leader, voted or campaigned. At a leader, the ticks since the last
+   * quorum check.
+   */
   electionElapsed: number
   heartbeatElapsed: number
   /** The number of the newest heartbeat. */
   beats: number
-  /** The same at the last quorum check. */
+  /** The number of the newest heartbeat at the time of the last quorum check. */
   beatsAtCheck: number
-  /** Random, or staggered by the follower's position: see roles.ts. */
+  /**
+   * The current election timeout in ticks. It is random, or staggered by the follower's position among the voters
+   * (roles.ts).
+   */
   electionTimeout: number
-  /** The time between heartbeats while the leader rests, which lengthens all timeouts; else 0. */
+  /**
+   * The longer heartbeat interval of an idle leader, which also lengthens all timeouts. It is 0 while the leader is not
+   * idle.
+   */
   restTicks: number
   votes: Map<MemberId, boolean>
 
-  /** At a leader: all members, itself included. */
+  /** The replication progress of every member, including the leader. Only a leader fills it. */
   progress: Map<MemberId, Progress>
-  /** At a leader: the target of a leadership transfer; empty when there is none. */
+  /** The member to which this leader is transferring leadership, or an empty string. */
   transferee: MemberId
-  /** The newest configuration change. The next one is proposed after it is applied. */
+  /** The log index of the newest configuration change. No other change is proposed until this index is applied. */
   lastChangeIndex: number
-  /** Size of entries that this leader has appended and not applied. */
+  /** The total size of the entries that this leader has appended but not applied. */
   uncommittedBytes: number
 
-  /** The host cannot apply any more entries. */
+  /** Whether the state machine has stopped because it cannot apply any more entries. */
   isHalted: boolean
 
   readonly reading: Reading
@@ -72,14 +81,20 @@ export type Raft = {
 
 /** The state of linearizable reads (read-index.ts). */
 type Reading = {
-  /** At a leader: the newest position in heartbeats, and the newest that a quorum has acknowledged. */
+  /**
+   * The newest read position that the leader has sent in heartbeats. `confirmed` is the newest position that a quorum
+   * has acknowledged.
+   */
   asked: number
   confirmed: number
-  /** At a leader: reads that wait until the first entry of its term is committed. */
+  /** The reads that wait at a leader until the first entry of its term is committed. */
   postponed: Asker[]
-  /** At a leader: reads that wait for their position, in order. */
+  /** The reads that wait at a leader until a quorum acknowledges their read position, oldest first. */
   pending: { readonly position: number; readonly index: number; readonly asker: Asker }[]
-  /** At a follower: tokens of reads by the serial of the question to the leader, which is repeated until answered. */
+  /**
+   * The tokens of the reads that a follower has forwarded to the leader, keyed by the serial of the request. Each
+   * request is repeated until it is answered.
+   */
   forwarded: Map<number, number>
   nextSerial: number
   /** Confirmed reads that wait until their index is applied. */
@@ -93,24 +108,27 @@ export type Asker =
 /** The state of writes to disk (writes.ts). */
 type Writing = {
   nextToken: number
-  /** The hard state on disk, and the one in the newest write. */
+  /** The hard state that is on disk. `handed` is the hard state of the newest write, which may still be in flight. */
   durable: HardState
   handed: HardState
   inFlight: Write[]
-  /** For the next write. */
+  /** The snapshot that the next write will store. */
   snapshot: { readonly snapshot: Snapshot; readonly installs: boolean } | undefined
   /** The highest index that is on disk when all writes in flight are done. */
   storedTo: number
   /** Messages that depend on a write that has not started. */
   waiting: Message[]
-  /** Messages that were handed out with the token of a write in flight. */
+  /** Messages that were already emitted, to be sent once the write with the token `after` is durable. */
   promised: { readonly after: number; readonly message: Message }[]
 }
 
 export type Write = {
   readonly token: number
   readonly hardState: HardState
-  /** Its entries up to here become stable; lowered when they are overwritten meanwhile. */
+  /**
+   * The last log index that becomes stable with this write. It is lowered if entries are overwritten while the write is
+   * in flight.
+   */
   upTo: number
   readonly installs: Snapshot | undefined
 }
@@ -134,19 +152,19 @@ export type Out = {
 
 export const emptyOut = (): Out => ({ messages: [], answers: [], restore: undefined, apply: [] })
 
-/** A message without its header. `term` is the own one unless it is given. */
+/** A message without its header. `term` defaults to this member's current term. */
 export type Draft = Message extends infer M
   ? M extends Message
     ? Omit<M, 'cluster' | 'group' | 'generation' | 'from' | 'term'> & { term?: number }
     : never
   : never
 
-/** Sends at once, for messages that promise nothing. */
+/** Sends a message at once. Use it for messages that do not depend on any state being durable. */
 export function send(raft: Raft, draft: Draft): void {
   raft.out.messages.push(addressed(raft, draft))
 }
 
-/** Sends when the present term, vote and log are durable. */
+/** Sends a message once the current term, vote and log are durable. */
 export function sendDurably(raft: Raft, draft: Draft): void {
   raft.writing.waiting.push(addressed(raft, draft))
 }
@@ -163,6 +181,9 @@ export function refuse(raft: Raft, token: number, why: RefusalWhy, detail?: stri
 
 export const currentHardState = ({ term, vote, log }: Raft): HardState => ({ term, vote, commit: log.commit })
 
-/** By how much a resting leader's heartbeats are further apart than the timeouts allow for. */
+/**
+ * Returns the ticks by which an idle leader's heartbeat interval exceeds the normal interval. Election timeouts are
+ * extended by this amount.
+ */
 export const graceTicks = ({ restTicks, timing }: Raft): number =>
   Math.max(0, restTicks - timing.heartbeatTicks)

@@ -8,7 +8,7 @@ import { isVoter } from './configuration.ts'
 import type { MemberId } from './member.ts'
 import type { Status } from './raft.ts'
 
-/** Bounds the delay in detecting a stuck write to a fifth of STUCK_WRITE_MS. */
+/** The number of checks per STUCK_WRITE_MS. A stuck write is detected at most a fifth of that time late. */
 const LOOKS = 5
 export const STUCK_LOOK_MS = STUCK_WRITE_MS / LOOKS
 
@@ -17,14 +17,17 @@ export type Watch = { oldest: number | undefined; looks: number }
 
 export const newWatch = (): Watch => ({ oldest: undefined, looks: 0 })
 
-/** Called at each check. @param oldest The token of the oldest write in flight; undefined if there is none. */
+/**
+ * Records one check, and returns whether the same write has been the oldest for STUCK_WRITE_MS. @param oldest The token
+ * of the oldest write in flight; undefined if there is none.
+ */
 export function isStuck(watch: Watch, oldest: number | undefined): boolean {
   watch.looks = oldest === watch.oldest ? watch.looks + 1 : 1
   watch.oldest = oldest
   return oldest !== undefined && watch.looks > LOOKS
 }
 
-/** The active voter that has most of the log. */
+/** Returns the member that should lead next: the active voter, other than the leader, that has most of the log. */
 export function successorOf({ configuration, progress, leader }: Status): MemberId | undefined {
   const heard = progress.filter(
     ({ peer, recentActive }) => peer !== leader && recentActive && isVoter(configuration, peer),

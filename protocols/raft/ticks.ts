@@ -1,7 +1,7 @@
 /**
  * The logical clock. Time alone makes a member campaign, check its quorum, give up a leadership transfer, send
- * heartbeats, or repeat a question for a read position. `dueInTicks` says when the next of these can happen, so that
- * the host can sleep until then and report all ticks at once.
+ * heartbeats, or repeat a request for a read index. `dueInTicks` says when the next of these can happen, so that the
+ * host can sleep until then and report all ticks at once.
  */
 import { isSoleVoter, isVoter } from './configuration.ts'
 import { tickElection } from './election.ts'
@@ -13,7 +13,7 @@ import { advanceCommit } from './replication.ts'
 import { becomeFollower } from './roles.ts'
 import { graceTicks, type Raft } from './state.ts'
 
-/** `count` ticks have passed. What was due in them happens once. */
+/** Advances the clock by `count` ticks. An action that became due several times in that span happens only once. */
 export function tick(raft: Raft, count: number): void {
   raft.electionElapsed += count
   raft.heartbeatElapsed += count
@@ -24,7 +24,10 @@ export function tick(raft: Raft, count: number): void {
   askAgain(raft)
 }
 
-/** Followers learn of the new pause before it begins. The quorum is checked only after they could answer that. */
+/**
+ * Sets the heartbeat interval of an idle leader; 0 restores the normal interval. An immediate heartbeat announces the
+ * new interval, and the next quorum check waits until the followers could answer it.
+ */
 export function rest(raft: Raft, ticks: number): void {
   if (raft.role !== 'leader' || raft.restTicks === ticks) return
   raft.restTicks = ticks
@@ -53,17 +56,21 @@ function tickLeader(raft: Raft): void {
   broadcastHeartbeat(raft)
 }
 
-/** CheckQuorum, once per election timeout: whether a quorum was active since the last check. */
+/**
+ * Returns whether a quorum was active since the last check. This is Raft's CheckQuorum, which runs once per election
+ * timeout.
+ */
 function checkQuorum(raft: Raft): boolean {
   const { progress, configuration, config, log, beatsAtCheck } = raft
   const heard = isQuorum(configuration, (member) => progress.get(member)?.recentActive === true)
   if (config.checkQuorum === false) return true
   for (const [member, each] of progress) {
-    // A learner that answers, but has not stored the entries of a whole election timeout, has a stuck disk.
+    // A learner that answers, but has not stored entries that are an election timeout old, has a stuck disk and falls
+    // out of sync.
     each.inSync &&= each.recentActive && each.match >= each.lastIndexAtCheck
     each.lastIndexAtCheck = logs.lastIndex(log)
     each.recentActive = member === config.self
-    // A member that stopped answering may come back with an older version.
+    // A member that stopped answering may come back with an older version, so its feature level is forgotten.
     if (member !== config.self && each.beat <= beatsAtCheck) each.level = 0
   }
   raft.beatsAtCheck = raft.beats
@@ -71,13 +78,14 @@ function checkQuorum(raft: Raft): boolean {
 }
 
 /**
- * Ticks until time alone can change anything; at least 1. Infinity for a leader without followers and for a member
- * without a vote: both sleep until the next event.
+ * Returns the ticks until time alone can change anything, at least 1. Returns Infinity for a leader without followers
+ * and for a member without a vote: both sleep until the next event.
  */
 export function dueInTicks(raft: Raft): number {
   const timing = raft.role === 'leader' ? leaderTiming(raft) : raft.timing
   const { role, electionElapsed, electionTimeout, heartbeatElapsed, configuration, config } = raft
-  // After a restart the unapplied entries may give or take this member's vote.
+  // After a restart, unapplied entries may make this member a voter or remove its vote, so the next tick is due at
+  // once.
   if (hasUnapplied(raft)) return 1
   const nextBeat = timing.heartbeatTicks - heartbeatElapsed
   if (role === 'leader') {

@@ -15,16 +15,16 @@
  * Tail and median are those of the slowest link that a majority needs. A needless election takes several late links at
  * once, one more than a minority. The tail is the quantile at which that happens less than once in a hundred days.
  *
- * While a group of five or more has only a bare majority, one late link starts an election. A short timeout is of no use then: if the
- * leader died, the rest could elect no other. So the timeout is raised to outlast two retransmissions.
+ * While a group of five or more has only a bare majority, one late link starts an election. A short timeout is of no
+ * use then: if the leader died, the rest could elect no other. So the timeout is raised to outlast two retransmissions.
  *
  * A timing that is too short is raised at once, because the next election might fail. A timing that is too long is
  * lowered by half at a time, each time after a new window of round trips, because few samples say little about a tail.
  * On a link that loses a packet now and then the lower timing turns out too short again and again. Each raise after a
  * descent doubles the time to the next descent, up to an hour, so that such a group writes only a few entries an hour.
  *
- * Round trips say little about a host that stalls now and then. So an election that replaced a living leader sets a least timeout
- * (`afterNeedlessElection`). Each voter remembers it for an hour, because any of them may lead next.
+ * Round trips say little about a host that stalls now and then. So an election that replaced a living leader sets a
+ * minimum timeout (`afterNeedlessElection`). Each voter remembers it for an hour, because any of them may lead next.
  */
 import assert from 'node:assert/strict'
 import {
@@ -41,27 +41,39 @@ import type { MemberId } from './member.ts'
 
 export const DEFAULT_TIMING: Timing = { heartbeatTicks: HEARTBEAT_TICKS, electionTicks: ELECTION_TICKS }
 
-/** Round trips kept for one link: minutes of them, and enough for the quantiles of five voters and more. */
+/**
+ * The number of round trips kept for one link. They cover minutes, and are enough for the quantiles that groups of five
+ * or more voters use.
+ */
 const SAMPLES_MAX = 1_024
-/** A longer round trip is an outage, not a slow link, and must not lengthen the timing. */
+/**
+ * The longest round trip that is recorded. A longer round trip is an outage, not a slow link, and must not lengthen the
+ * timing.
+ */
 const SAMPLE_MS_MAX = 2_000
-/** Fewer samples do not show the tail. */
+/** The samples that a link needs before the timing may be lowered. Fewer samples do not show the tail latency. */
 const SAMPLES_MIN = 128
-/** A slow link shows in a few samples. */
+/** The samples that a link needs before the timing may be raised. A few are enough to reveal a slow link. */
 const SAMPLES_SLOW = 8
 
-/** A silent voter counts as away once each of the others has answered this many heartbeats, which takes more than a second. */
+/**
+ * A silent voter counts as absent once each other follower has answered this many heartbeats, which takes more than a
+ * second.
+ */
 const SAMPLES_AWAY = 24
-/** TCP sends a lost packet again after 200 ms at the earliest, and then after twice that. */
+/** The time for two TCP retransmissions: the first comes after 200 ms at the earliest, and the second after twice that. */
 const RETRANSMISSIONS_MS = 600
 
 /**
- * After this many election timeouts without a leader, the timeout counts as too short; after as many with one, as long enough.
- * Several, because one or two split votes are normal.
+ * After this many election timeouts without a leader, the timeout counts as too short. After as many with a leader, it
+ * counts as long enough. It takes several timeouts because one or two split votes are normal.
  */
 const TRIES = 8
 
-/** By number of voters: the quantile of round trips that counts as the tail (see above). */
+/**
+ * The quantile of round trips that counts as the tail, for groups of at least the given number of voters. The head of
+ * this file explains the choice.
+ */
 const TAIL: readonly (readonly [voters: number, quantile: number])[] = [
   [7, 0.99],
   [5, 0.998],
@@ -69,42 +81,49 @@ const TAIL: readonly (readonly [voters: number, quantile: number])[] = [
 ]
 
 /**
- * The timing is raised when it is too short by RAISE_SHARE, and lowered below LOWER_SHARE, to no less than LOWER_STEP
- * of it.
+ * The election timeout is raised when the links need more than RAISE_SHARE times its value, and lowered when they need
+ * less than LOWER_SHARE times its value. One step lowers it to no less than LOWER_STEP times its value.
  */
 const RAISE_SHARE = 1.1
 const LOWER_SHARE = 0.8
 const LOWER_STEP = 0.5
-/** Least time between proposals, so that no link can fill the log with them. */
+/** The minimum time between timing proposals, so that an unstable link cannot fill the log with them. */
 const RAISE_EVERY_MS = 2_000
 const LOWER_EVERY_MS = 15_000
 /**
- * The longest rest after a raise. When a lowered timing has held for longer, the next raise starts with the shortest
- * rest again.
+ * The longest backoff between raising the timing and lowering it again. If a lowered timing has held for longer than
+ * this, the next raise resets the backoff.
  */
 const REST_MS_MAX = 3_600_000
-/** The rest after a raise while the group is idle. Each entry reaches every peer and its disk, and no command waits for an election. */
+/**
+ * The backoff between raising and lowering the timing while the group is idle. It is long because each entry costs
+ * every peer a disk write, and no command is waiting for an election.
+ */
 const REST_IDLE_MS = 6 * REST_MS_MAX
 
-/** The round trips of one link in ms, in order of arrival and sorted: quantiles are needed several times a second. */
+/**
+ * The round trips of one link in ms, both in order of arrival and sorted. The sorted list is kept because quantiles are
+ * needed several times a second.
+ */
 type Link = { readonly arrived: number[]; readonly sorted: number[] }
 
 export type Measuring = {
   readonly links: Map<MemberId, Link>
   /** When this leader last proposed a timing, or started to lead. */
   proposedMs: number
-  /** The direction of that proposal. */
+  /** Whether this leader's last proposal raised or lowered the timing. */
   direction: 'up' | 'down' | undefined
-  /** The time from a raise to the next descent. */
+  /** The current backoff between raising the timing and lowering it again. */
   restMs: number
 }
 
-/** No shorter election timeout is proposed until then. */
+/** A temporary minimum: no election timeout below `electionMs` is proposed until `untilMs`. */
 export type Least = { readonly electionMs: number; readonly untilMs: number }
 
 /**
- * Two needless elections lead from the shortest timeout to `pairedMsMax`, within which an armed VM still keeps its lease. A third leads to
- * `msMax`, which only a group without synchronous copies uses. Round trips alone never ask for as much.
+ * The growth of the election timeout after an election that replaced a living leader. Two such elections raise the
+ * shortest timeout to `pairedMsMax`, within which an armed VM still keeps its lease. A third raises it to `msMax`,
+ * which only a group without synchronous copies uses. Measured round trips alone never call for so long a timeout.
  */
 const NEEDLESS = { factor: 5, pairedMsMax: 3_000, msMax: 5_000 }
 
@@ -123,10 +142,13 @@ export type Event =
       /** All voters except the leader. */
       readonly followers: readonly MemberId[]
       readonly agreed: Timing
-      /** Its heartbeats have slowed down. */
+      /** Whether the group is idle, so that the leader sends heartbeats less often. */
       readonly isIdle?: boolean
       readonly least?: Least | undefined
-      /** Whether a VM of the group has a synchronous copy. It reads every VM, so it is asked only while the longest timeout is in question. */
+      /**
+       * Returns whether a VM of the group has a synchronous copy. It reads every VM, so it is called only when the
+       * timeout has reached, or would reach, `NEEDLESS.msMax`.
+       */
       readonly hasPairs?: () => boolean
     }
 
@@ -159,7 +181,7 @@ export function step(measuring: Measuring, event: Event): Effect[] {
     measuring.restMs = held ? LOWER_EVERY_MS : Math.min(2 * measuring.restMs, REST_MS_MAX)
   }
   Object.assign(measuring, { direction, proposedMs: nowMs })
-  // The next descent needs a new window of round trips.
+  // The timing is lowered again only after a new window of round trips has been measured.
   if (direction === 'down') links.clear()
   return [{ kind: 'propose', timing }]
 }
@@ -198,7 +220,10 @@ function proposal(
 
 type Wanted = { readonly heartbeatMs: number; readonly electionMs: number; readonly staggerMs: number }
 
-/** @param measured The sorted round trips of each link. @returns Undefined while too few links have been measured. */
+/**
+ * Computes the timing that the measured links need. @param measured The sorted round trips of each link. @returns
+ * Undefined while too few links have been measured.
+ */
 function wanted(measured: readonly (readonly number[])[], voters: number): Wanted | undefined {
   const needed = Math.floor(voters / 2) + 1
   const quantile = TAIL.find(([least]) => voters >= least)?.[1] ?? 1
@@ -228,7 +253,7 @@ function add({ arrived, sorted }: Link, ms: number): void {
   sorted.splice(placeOf(sorted, oldest), 1)
 }
 
-/** The first position whose value is not less than `ms`. */
+/** Returns the first index in `sorted` whose value is not less than `ms`. */
 function placeOf(sorted: readonly number[], ms: number): number {
   let [from, to] = [0, sorted.length]
   while (from < to) {
@@ -255,9 +280,9 @@ function ticks({ heartbeatMs, electionMs, staggerMs }: Wanted): Timing {
 }
 
 /**
- * The timing of a member: the agreed one while there is a leader. Without a leader the election timeout doubles again
- * and again: on links that became slower than the agreed timing no vote would come back in time, and the group could
- * not agree on a longer one.
+ * Returns the timing that a member uses, which is the agreed timing while there is a leader. Without a leader, the
+ * election timeout backs off exponentially. Otherwise, on links that became slower than the agreed timing, no vote
+ * would come back in time, and the group could never agree on a longer timing.
  */
 export function patient(agreed: Timing, leaderlessMs: number): Timing {
   let electionMs = agreed.electionTicks * TICK_MS
@@ -268,6 +293,6 @@ export function patient(agreed: Timing, leaderlessMs: number): Timing {
   return { ...agreed, electionTicks: Math.max(agreed.electionTicks, Math.ceil(electionMs / TICK_MS)) }
 }
 
-/** Whether a leader that has led for this long shows that the timing suits the links. */
+/** Returns whether a leader has led for long enough to show that the timing suits the links. */
 export const hasLasted = ({ electionTicks }: Timing, ledMs: number): boolean =>
   ledMs >= TRIES * electionTicks * TICK_MS

@@ -9,7 +9,7 @@ import type { Dice } from '../clock.ts'
 import type { MemberId } from './member.ts'
 import type { Message } from './messages.ts'
 
-/** Term and index 0 mean nothing; the first entry of a group has index 1. */
+/** An entry of the Raft log. Term 0 and index 0 stand for no entry; the first entry of a group has index 1. */
 export type Entry = { readonly term: number; readonly index: number } & (
   | { readonly kind: 'normal'; readonly data: Uint8Array }
   | { readonly kind: 'configuration'; readonly data: Uint8Array }
@@ -17,7 +17,7 @@ export type Entry = { readonly term: number; readonly index: number } & (
 
 export type HardState = { readonly term: number; readonly vote: MemberId; readonly commit: number }
 
-/** Lists are sorted by id. */
+/** The voters and learners of a group. Each list is sorted by member id. */
 export type Configuration = {
   readonly voters: readonly MemberId[]
   /** The old voters, whose majority must agree as well; empty unless the configuration is joint. */
@@ -54,7 +54,7 @@ export type SingleChange = {
 export type Timing = {
   readonly heartbeatTicks: number
   readonly electionTicks: number
-  /** Between the election timeouts of one follower and the next; absent: timeouts are random. */
+  /** The gap between the election timeouts of one follower and the next. If it is absent, timeouts are random. */
   readonly staggerTicks?: number
 }
 
@@ -62,10 +62,13 @@ export type Timing = {
 export type Proposal = { readonly token: number; readonly data: Uint8Array }
 
 export type RaftEvent =
-  /** `count` ticks, 1 by default. The host may sleep through ticks in which nothing is due: see `dueInTicks`. */
+  /**
+   * `count` ticks have passed, 1 by default. The host may sleep through ticks in which nothing is due: see
+   * `dueInTicks`.
+   */
   | { readonly kind: 'tick'; readonly count?: number }
   | { readonly kind: 'message'; readonly message: Message }
-  /** The proposals of one turn of the host (etcd's MsgProp); they are sent together. */
+  /** A batch of proposals that the host collected in one turn (etcd's MsgProp). They are sent to the followers together. */
   | { readonly kind: 'propose'; readonly proposals: readonly Proposal[] }
   | { readonly kind: 'propose-change'; readonly token: number; readonly change: ConfigurationChange }
   /** A linearizable read, answered by `read-ready` or `refused`. */
@@ -94,9 +97,9 @@ export type RaftEvent =
    * reads.
    */
   | { readonly kind: 'halt' }
-  /** The agreed timing, or this member's own. */
+  /** Sets the heartbeat and election timing, to the values that the group agreed on or that this member chose. */
   | ({ readonly kind: 'timing' } & Timing)
-  /** At the leader: heartbeats are this far apart from now on; 0 ends that. */
+  /** Sets the longer heartbeat interval of an idle leader. 0 restores the normal interval. */
   | { readonly kind: 'rest'; readonly ticks: number }
 
 export type RaftEffect =
@@ -119,7 +122,7 @@ export type RaftEffect =
        */
       readonly dropFrom?: number
     }
-  /** Committed entries, in order, each once while the process runs. */
+  /** Committed entries to apply in order. Each entry is emitted once in the life of the process. */
   | { readonly kind: 'apply'; readonly entries: readonly Entry[] }
   /** Replaces the state machine by the snapshot; comes before later entries. */
   | { readonly kind: 'restore'; readonly snapshot: Snapshot }
@@ -155,7 +158,7 @@ export type RefusalWhy =
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
-/** The records that were found on disk at start; genesis.ts makes the first ones. */
+/** The records that were found on disk at start. For a new group, genesis.ts creates them. */
 export type Recovered = {
   readonly hardState: HardState
   readonly snapshot: Snapshot
@@ -163,46 +166,55 @@ export type Recovered = {
 }
 
 /**
- * The product sets the fields without `?`. The others are for simulations, which reach rare cases sooner with them, and
- * for scripts of the core. Their comments name the default.
+ * The options of a Raft member. The product sets the required fields. The optional fields are for simulations, which
+ * reach rare cases sooner with them, and for scripted tests of the core.
  */
 export type RaftConfig = {
   readonly cluster: string
   readonly group: string
-  /** Raised by `raft recover`; messages of other generations are ignored. */
+  /** The group's generation, which `raft recover` raises. Messages of other generations are ignored. */
   readonly generation: number
   readonly self: MemberId
   /**
-   * In ticks. The election timeout is random in [electionTicks, 2 x electionTicks). The event `timing` changes these
-   * values.
+   * The initial timing, which the event `timing` changes. The election timeout is random in [electionTicks, 2 x
+   * electionTicks).
    */
   readonly electionTicks: number
   readonly heartbeatTicks: number
   readonly staggerTicks?: number
   /** The newest feature level of this version. Default 0. */
   readonly level?: number
-  /** In [0, 1); seeded by the host. */
+  /** The source of random numbers in [0, 1), which the host seeds. */
   readonly dice: Dice
-  /** A sole voter commits only what its learners in sync have, too (replication.ts). Default off. */
+  /** Whether a sole voter commits an entry only once its in-sync learners have it too (replication.ts). Off by default. */
   readonly heldForLearner?: boolean
-  /** Default LOG_ENTRIES_KEPT, SNAPSHOT_PART_BYTES. */
+  /**
+   * The number of entries kept in the log before a snapshot's index, LOG_ENTRIES_KEPT by default. `snapshotPartBytes`
+   * defaults to SNAPSHOT_PART_BYTES.
+   */
   readonly entriesKept?: number
   readonly snapshotPartBytes?: number
-  /** Default 1, which makes concurrent proposals share a write. */
+  /** The most disk writes in flight. The default is 1, which makes concurrent proposals share a write. */
   readonly writesInFlight?: number
-  /** Default on. */
+  /** `preVote`, `checkQuorum` and `stepDownOnRemoval` are on by default. */
   readonly preVote?: boolean
   readonly checkQuorum?: boolean
   readonly stepDownOnRemoval?: boolean
-  /** Default `safe`. `lease-based` trusts clocks: it answers without a round of heartbeats while CheckQuorum holds. */
+  /**
+   * How reads are confirmed, `safe` by default. `lease-based` trusts clocks: it answers without a round of heartbeats
+   * while CheckQuorum holds.
+   */
   readonly readOnly?: 'safe' | 'lease-based'
-  /** Default off. If on, a change is checked only when it is applied, not when it is proposed. */
+  /** If set, a configuration change is checked only when it is applied, not when it is proposed. Off by default. */
   readonly disableConfChangeValidation?: boolean
-  /** Default INFLIGHT_APPENDS_MAX, INFLIGHT_APPEND_BYTES_MAX: MsgApps in flight to one member. */
+  /** The limits on MsgApps in flight to one member. They default to INFLIGHT_APPENDS_MAX and INFLIGHT_APPEND_BYTES_MAX. */
   readonly maxInflightMsgs?: number
   readonly maxInflightBytes?: number
-  /** Default APPEND_BYTES_MAX: bytes of entries in one MsgApp; the first entry is always sent. */
+  /** The most bytes of entries in one MsgApp, APPEND_BYTES_MAX by default. The first entry is sent whatever its size. */
   readonly maxSizePerMsg?: number
-  /** Default no bound: bytes of entries that are handed out and not applied; the first entry is always handed out. */
+  /**
+   * The most bytes of entries that are passed to the state machine and not yet applied, unlimited by default. The first
+   * entry is passed whatever its size.
+   */
   readonly maxCommittedSizePerReady?: number
 }

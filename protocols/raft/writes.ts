@@ -11,7 +11,10 @@ import * as logs from './log.ts'
 import { currentHardState, type Raft, type Write } from './state.ts'
 import type { Entry, HardState, RaftEffect, Snapshot } from './types.ts'
 
-/** All changes of the log's end come through here, so that writes in flight are adjusted. */
+/**
+ * Appends entries to the log, overwriting any at the same indexes. Every append must use this function, so that writes
+ * in flight are adjusted.
+ */
 export function appendToLog(raft: Raft, entries: readonly Entry[]): void {
   const first = entries[0]
   if (first === undefined) return
@@ -28,12 +31,13 @@ export function installSnapshot(raft: Raft, snapshot: Snapshot): void {
 
 function replaced({ writing }: Raft, from: number): void {
   for (const write of writing.inFlight) write.upTo = Math.min(write.upTo, from - 1)
-  // Overwritten entries never become durable here, so their acknowledgements must not leave.
+  // Overwritten entries never become durable here, so their acknowledgements must not be sent.
   writing.waiting = writing.waiting.filter((message) => message.kind !== 'MsgAppResp' || message.index < from)
 }
 
 /**
- * A write is durable: its entries are stable, and its snapshot can be restored. @returns False for an unknown token.
+ * Records that a write is durable, so that its entries are stable and its snapshot can be restored. @returns False for
+ * an unknown token.
  */
 export function stored(raft: Raft, token: number): boolean {
   const { writing } = raft
@@ -52,7 +56,10 @@ function completed({ writing, log, out }: Raft, { hardState, upTo, installs }: W
   log.applying = log.applied = installs.index
 }
 
-/** The next write, if one is due and allowed, and the messages that can leave now or with a write in flight. */
+/**
+ * Returns the next write, if a write is due and allowed, and the messages that can be sent now or after a write in
+ * flight.
+ */
 export function flushWrites(raft: Raft): RaftEffect[] {
   const { writing, config } = raft
   const effects: RaftEffect[] = []
@@ -73,14 +80,14 @@ export function flushWrites(raft: Raft): RaftEffect[] {
 
 const promises = ({ writing }: Raft): Message[] => writing.promised.map(({ message }) => message)
 
-/** Entries up to here are durable, or in a write in flight. */
+/** Returns the last log index that is durable or part of a write in flight. */
 const handedTo = ({ log, writing }: Raft): number =>
   Math.max(log.stable, ...writing.inFlight.map(({ upTo }) => upTo))
 
 /**
- * A higher commit index alone is not worth a sync: it goes with the next write, and a restarted member learns it again.
- * The exception is a committed configuration change. Replaced voters may be gone for good, and a member that restarts
- * with the old configuration could depend on them.
+ * Returns whether there is state to write. A higher commit index alone is not worth a sync: it goes with the next
+ * write, and a restarted member learns it again. The exception is a committed configuration change. Replaced voters may
+ * be gone for good, and a member that restarts with the old configuration could depend on them.
  */
 function isDue(raft: Raft): boolean {
   const { term, vote, log, writing, configurations } = raft
@@ -124,7 +131,10 @@ function nextWrite(raft: Raft): RaftEffect {
 const isSame = (a: HardState, b: HardState): boolean =>
   a.term === b.term && a.vote === b.vote && a.commit === b.commit
 
-/** While the disk is stuck, the same messages come up again and again; only the newest of each is kept. */
+/**
+ * Drops the waiting messages that a newer waiting message makes redundant. Without this, repeated messages would pile
+ * up while the disk is stuck.
+ */
 function dropRepeated({ writing }: Raft): RaftEffect[] {
   writing.waiting = writing.waiting.filter(
     (message, at) => !isCovered(message, writing.waiting.slice(at + 1)),

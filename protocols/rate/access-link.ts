@@ -1,7 +1,7 @@
 /**
- * Rates for all bulk of this peer over its access link, so that neither direction builds a long queue
- * (delay-based-rate.ts): one for all that it sends, and one for all that it receives, of which each sender is told its
- * share.
+ * Limits the rate of all bulk data on this peer's access link, so that neither direction builds a long queue
+ * (delay-based-rate.ts). There is one rate for sending and one for receiving. Each sender is told its share of the
+ * receiving rate.
  */
 import type { PeerId } from '../ids.ts'
 import {
@@ -19,33 +19,36 @@ export type AccessLink = {
   readonly peers: Map<PeerId, PeerTraffic>
   readonly sending: DelayBasedRate
   readonly receiving: DelayBasedRate
-  /** The part of the queues that all senders meet: it is in this peer's access link, and not in theirs. */
+  /**
+   * The queueing delay that the messages of all senders have in common. It arises in this peer's access link, not in
+   * the senders' links.
+   */
   commonQueueMs: number
 }
 
 export type PeerTraffic = {
-  /** Of messages from the peer. */
+  /** The queueing delay of messages from the other peer. */
   readonly delay: QueueDelay
   minRttMs: number
-  /** What the peer has read from here, by its own clock. */
+  /** The bytes that the other peer has read from this peer, timed by the other peer's clock. */
   readonly delivered: ByteCount
-  /** The queue of messages from here, as the peer reported it, and when. */
+  /** The queueing delay of this peer's messages, as the other peer reported it at `reportedMs`. */
   reportedQueueMs: number | undefined
   reportedMs: number
-  /** The rate at which the peer lets this one send, in bytes a ms. */
+  /** The rate at which the other peer lets this peer send, in bytes per ms. */
   sendRate: number
-  /** What this peer has read from there. */
+  /** The bytes that this peer has read from the other peer. */
   readonly received: ByteCount
-  /** The rate at which this peer lets the other one send. */
+  /** The rate at which this peer lets the other peer send, in bytes per ms. */
   receiveRate: number
 }
 
-/** A running total at several times, the newest last. */
+/** Samples of a running total of bytes, oldest first. */
 type ByteCount = { readonly atMs: number; readonly bytes: number }[]
 
-/** An older report says nothing about the queue now. */
+/** The time for which a reported queueing delay is used. An older report says nothing about the current queue. */
 const REPORT_VALID_MS = 300
-/** After such a pause, older counts say nothing about the speed now. */
+/** After a pause of this length, earlier byte counts are discarded, because they say nothing about the current speed. */
 const PAUSE_MS = 1_000
 
 export const newAccessLink = (): AccessLink => ({
@@ -75,13 +78,16 @@ export function trafficOf({ peers }: AccessLink, peer: PeerId): PeerTraffic {
 
 /** A report that two peers send each other many times a second while they exchange bulk (messages.ts). */
 export type Pulse = {
-  /** When it was sent, by a clock of its sender that is never set. */
+  /** The time at which the pulse was sent, by its sender's monotonic clock. */
   readonly atMs: number
-  /** Bytes of bulk that its sender has read from the receiver. */
+  /** The bytes of bulk data that the pulse's sender has read from the pulse's receiver. */
   readonly readBytes: number
-  /** The queue of messages from the receiver to the sender, less what other senders meet, too. */
+  /**
+   * The queueing delay of messages from the pulse's receiver to its sender, less the delay that messages from all peers
+   * have in common.
+   */
   readonly queueMs: number | undefined
-  /** The rate at which the receiver may send to the sender, in bytes a ms. */
+  /** The rate at which the pulse's receiver may send to the pulse's sender, in bytes per ms. */
   readonly share: number
 }
 
@@ -101,7 +107,10 @@ export function receivePulse(link: AccessLink, from: PeerId, pulse: Pulse, nowMs
   traffic.sendRate = pulse.share
 }
 
-/** Every UPDATE_MS while bulk flows to these receivers, or from these senders. */
+/**
+ * Updates the sending rate, the receiving rate and each sender's share. Call it every UPDATE_MS while bulk data flows
+ * to `receivers` or from `senders`.
+ */
 export function updateLink(
   link: AccessLink,
   receivers: readonly PeerId[],
@@ -131,7 +140,7 @@ export function updateLink(
   for (const [n, share] of fairShares(rate, speeds).entries()) (from[n] as PeerTraffic).receiveRate = share
 }
 
-/** Infinity when none is known. */
+/** Returns the shortest known queueing delay, or Infinity when no delay is known. */
 const least = (queuesMs: readonly (number | undefined)[]): number =>
   queuesMs.reduce<number>((shortest, each = Infinity) => Math.min(shortest, each), Infinity)
 
@@ -141,13 +150,13 @@ function count(total: ByteCount, atMs: number, bytes: number): void {
   while (total.length > 2 && atMs - (total[1]?.atMs ?? 0) >= MEASURED_MS) total.shift()
 }
 
-/** Peers whose speed is not known yet count as the mean of the others. */
+/** Returns the total speed of all peers. A peer whose speed is not known yet counts as the mean of the known speeds. */
 function speedOfAll(speeds: readonly (number | undefined)[]): number | undefined {
   const known = speeds.filter((speed) => speed !== undefined)
   return known.length === 0 ? undefined : (sum(known) * speeds.length) / known.length
 }
 
-/** In bytes a ms; undefined before there are two counts. */
+/** Returns the speed in bytes per ms, or undefined with fewer than two samples. */
 function speedOf(total: ByteCount): number | undefined {
   const [first, last] = [total[0], total.at(-1)]
   if (first === undefined || last === undefined || first === last) return undefined

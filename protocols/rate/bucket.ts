@@ -8,7 +8,7 @@
  */
 export type Bucket = {
   bytesPerMs: number
-  /** What may be sent at once after a pause, as time at the rate. */
+  /** The burst that may be sent at once after a pause, expressed as its duration at the bucket's rate. */
   burstMs: number
   clearMs: number
 }
@@ -17,54 +17,57 @@ export function bucket(bytesPerMs: number, burstMs: number): Bucket {
   return { bytesPerMs, burstMs, clearMs: -Infinity }
 }
 
-/** When all of them allow more. */
+/** Returns the time at which all the buckets allow sending again. */
 export function readyMs(buckets: readonly Bucket[]): number {
   let ready = -Infinity
   for (const { clearMs } of buckets) if (clearMs > ready) ready = clearMs
   return ready
 }
 
-/** Counts bytes that are sent now in all of the buckets, even when that is more than they allow. */
+/** Charges bytes that are sent now to every bucket, even when that is more than a bucket allows. */
 export function take(buckets: readonly Bucket[], bytes: number, nowMs: number): void {
   for (const each of buckets)
     each.clearMs = Math.max(each.clearMs, nowMs - each.burstMs) + bytes / each.bytesPerMs
 }
 
 /**
- * Takes all of this amount, or nothing where it is more than the burst has left: for requests that are refused, not
- * delayed.
+ * Takes the whole amount from the bucket, or takes nothing and returns false if too little of the burst is left. It
+ * serves requests that are refused instead of delayed.
  */
 export function takeWhole(each: Bucket, amount: number, nowMs: number): boolean {
-  // Relative to now: an amount as large as the whole burst must not fail by rounding.
+  // The debt is computed relative to now, so that an amount as large as the whole burst does not fail by rounding.
   const owedMs = Math.max(each.clearMs - nowMs, -each.burstMs) + amount / each.bytesPerMs
   if (owedMs > 0) return false
   each.clearMs = nowMs + owedMs
   return true
 }
 
-/** Whether it allows as much at once as a new one. */
+/** Returns whether the bucket's whole burst is available. */
 export const isFull = ({ clearMs, burstMs }: Bucket, nowMs: number): boolean => clearMs <= nowMs - burstMs
 
-/** Changes the rate. The debt stays the same in bytes, so that a change neither forgives nor punishes. */
+/** Changes a bucket's rate. Its debt stays the same in bytes, so the sender neither gains nor loses by the change. */
 export function setRate(each: Bucket, bytesPerMs: number, nowMs: number): void {
   const owedMs = each.clearMs - nowMs
   if (owedMs > 0) each.clearMs = nowMs + (owedMs * each.bytesPerMs) / bytesPerMs
   each.bytesPerMs = bytesPerMs
 }
 
-/** The most to write at once: a few ms of the slowest rate, so that a slow link is not blocked for long. */
+/** Returns the most bytes to write at once: a few ms at the slowest rate, so that a slow link is not blocked for long. */
 export function quantum(buckets: readonly Bucket[]): number {
   return Math.max(QUANTUM_BYTES_MIN, Math.floor(slowest(buckets) * QUANTUM_MS))
 }
 
-/** Bytes a ms that all of them allow in the long run; Infinity without any. */
+/** Returns the lowest rate of the buckets in bytes per ms, or Infinity if there are no buckets. */
 export function slowest(buckets: readonly Bucket[]): number {
   let least = Infinity
   for (const { bytesPerMs } of buckets) if (bytesPerMs < least) least = bytesPerMs
   return least
 }
 
-/** Timers are mostly a millisecond late: smaller pieces would not be spread more evenly. */
+/**
+ * The duration of one write at the paced rate. Timers are mostly a millisecond late, so smaller writes would not be
+ * spread more evenly.
+ */
 const QUANTUM_MS = 4
-/** Three packets: a smaller write costs more than what it carries. */
+/** The smallest paced write, about three packets. A smaller write is not worth its overhead. */
 const QUANTUM_BYTES_MIN = 4_200

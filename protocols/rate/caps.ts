@@ -1,4 +1,7 @@
-/** The caps on bulk that are in force, each with its buckets. All peers that a cap names share its rate. */
+/**
+ * The bandwidth caps on bulk data that are in force, each with its token buckets. All peers that a cap names share its
+ * rate.
+ */
 import type { PeerId } from '../ids.ts'
 import { type Bucket, bucket, setRate } from './bucket.ts'
 
@@ -10,7 +13,7 @@ export const OUTSIDE = 'outside'
 
 /** One rate for all bulk that is sent to, or received from, any of these peers. */
 export type Cap = {
-  /** A cap replaces an earlier one of the same name, and takes over its debt. */
+  /** The cap's name. A cap replaces an earlier cap of the same name, and takes over the debt of its token buckets. */
   readonly name: string
   readonly peers: ReadonlySet<PeerId>
   readonly upBytesPerS: number | undefined
@@ -23,10 +26,13 @@ export type ActiveCap = {
   readonly down: Bucket | undefined
 }
 
-/** What may be sent at once after a pause: 1 % of the 5 s over which a cap has to hold. */
+/** The burst that a cap allows after a pause: 1 % of the 5 s over which a cap has to hold. */
 export const CAP_BURST_MS = 50
 
-/** The buckets of `caps`, which replace those in force. */
+/**
+ * Returns `caps` with their token buckets, to replace `active`. A cap keeps the buckets of the active cap of the same
+ * name.
+ */
 export function replaceCaps(active: readonly ActiveCap[], caps: readonly Cap[], nowMs: number): ActiveCap[] {
   const known = new Map(active.map((each) => [each.cap.name, each]))
   const bucketAt = (old: Bucket | undefined, bytesPerS: number | undefined): Bucket | undefined => {

@@ -1,6 +1,6 @@
 /**
- * The rate of all bulk in one direction of the access link at which its queue stays short. It works as LEDBAT (RFC
- * 6817), with a rate instead of a window:
+ * Finds the rate at which bulk data can flow in one direction of the access link while the link's queue stays short. It
+ * works as LEDBAT (RFC 6817), with a rate instead of a window:
  *
  *   rate = capacity x (1 + (target queue - queue) / settling time)
  *
@@ -11,76 +11,91 @@
  * - The queue settles at the target whatever the capacity is.
  * - A pause does not lower the rate: only a longer queue does.
  * - A slower peer has a longer target, so peers that share a link come to the same rate.
- * - A queue that does not shrink is other traffic's: bulk keeps a part of its rate.
+ * - A queue that does not shrink comes from other traffic, so bulk data keeps a part of its rate.
  */
 
 export type DelayBasedRate = {
-  /** Bytes a ms. */
+  /** The allowed rate, in bytes per ms. */
   rate: number
-  /** What the link can carry, in bytes a ms. */
+  /** The estimated capacity of the link, in bytes per ms. */
   capacity: number
   /** The throughput while the queue was short. */
   goodThroughput: number
   /** The factor by which the rate grows while there is no queue. */
   growth: number
-  /** When the queue was empty last. */
+  /** The last time at which the queue was empty. */
   emptyMs: number
-  /** Until then less is sent, so that the queue drains. */
+  /** The time until which the rate is reduced so that the queue drains. */
   drainUntilMs: number
-  /** The newest last. */
+  /** The throughput and rate at recent updates, oldest first. */
   readonly history: { readonly throughput: number; readonly rate: number }[]
 }
 
 export type Measurement = {
   readonly nowMs: number
-  /** Infinity when it is not known. */
+  /** The queueing delay, or Infinity when it is not known. */
   readonly queueMs: number
-  /** Bytes a ms that arrived over the last MEASURED_MS. */
+  /** The bytes per ms that arrived over the last MEASURED_MS. */
   readonly throughput: number
-  /** To the peers that send or receive. */
+  /** The round-trip time to the peers that send or receive the bulk data. */
   readonly rttMs: number
 }
 
-/** In this time a queue grows by a few ms only. */
+/** The interval between updates of the rate. A queue grows by only a few ms in this time. */
 export const UPDATE_MS = 50
 /** How often the queue is emptied on purpose, so that its base delay is known (queue-delay.ts). */
 export const EMPTY_EVERY_MS = 10_000
-/** A receiver reads in bursts: over less the throughput would jump. */
+/**
+ * The window over which throughput is measured. A receiver reads in bursts, so a shorter window would give erratic
+ * figures.
+ */
 export const MEASURED_MS = 250
 
-/** 16 Mbit/s. TCP starts below that, and has found a slower link by the first update. */
+/**
+ * The initial rate, 16 Mbit/s. TCP starts below that rate, and has found the limit of a slower link by the first
+ * update.
+ */
 const FIRST_RATE = 2_000
-/** The target queue at 20 Mbit/s. It is longer than an idle host is late by, and too short to be noticed. */
+/**
+ * The target queueing delay at 20 Mbit/s. It is longer than the scheduling delay of an idle host, and too short to be
+ * noticed.
+ */
 const TARGET_MS = 4
 const TARGET_AT_RATE = 2_500
-/** A queue below this part of the target counts as empty. */
+/** A queue below this fraction of the target delay counts as empty. */
 const EMPTY_PART = 1 / 4
 /**
- * A second of updates: the greatest throughput in it is what the link can carry, also when the last updates were
- * disturbed.
+ * The number of updates kept, which cover one second. Their peak throughput shows what the link can carry, even if the
+ * latest updates were disturbed.
  */
 const HISTORY_MAX = 20
-/** Updates over which the current throughput is averaged, as bytes are counted in bursts. */
+/** The number of updates over which the current throughput is averaged, because bytes are counted in bursts. */
 const MEAN_OF = 5
-/** The time until a change of the rate shows, beside a round trip. */
+/** The time, in addition to a round trip, until a change of the rate shows in the measurements. */
 const REACTION_MS = 100
-/** The settling time, in such times. With less, the rate would oscillate. */
+/** The settling time, as a multiple of a round trip plus REACTION_MS. With a smaller multiple, the rate would oscillate. */
 const SETTLING = 2
-/** The growth at first, and at most. With more, the first queue would be long. */
+/** The initial and largest growth factor of the rate. A larger factor would overshoot and build a long first queue. */
 const GROWTH_MAX = 1.5
-/** By which the growth itself grows in a settling time. */
+/** The factor by which the growth factor itself rises in each settling time while the queue is empty. */
 const GROWTH_GAIN = 1.1
-/** The part of the excess capacity that is given up at each update with a queue: the link is slower, or shared. */
+/**
+ * The fraction of the gap between estimated capacity and throughput that is given up at each update with a long queue.
+ * Such a queue means that the link is slower than estimated, or shared.
+ */
 const CAPACITY_DECAY = 1 / 8
-/** The least rate, as a part of the capacity, however long the queue is. */
+/** The minimum rate as a fraction of the capacity, however long the queue is. */
 const RATE_PART_MIN = 1 / 2
-/** The least capacity, as a part of the good throughput, however long others fill the queue. */
+/** The minimum capacity as a fraction of `goodThroughput`, however long other traffic fills the queue. */
 const CAPACITY_PART_MIN = 1 / 4
-/** In 20 s most of the good throughput is forgotten: by then the link has become slower. */
+/**
+ * The decay of `goodThroughput` at each update. Most of it is forgotten in 20 s, after which the link is assumed to
+ * have become slower.
+ */
 const GOOD_DECAY = 1 - UPDATE_MS / 20_000
-/** 80 kbit/s: from less the rate would hardly grow again. */
+/** The lowest estimate of the capacity, 80 kbit/s. From a lower value the rate would hardly grow again. */
 const CAPACITY_MIN = 10
-/** The part of the rate that is sent while the queue drains. */
+/** The fraction of the rate that is used while the queue drains. */
 const DRAIN_PART = 0.8
 
 export const newDelayBasedRate = (): DelayBasedRate => ({
@@ -93,23 +108,24 @@ export const newDelayBasedRate = (): DelayBasedRate => ({
   history: [],
 })
 
-/** In bytes a ms. */
+/** Returns the rate to use now, in bytes per ms. It is reduced while the queue drains. */
 export const currentRate = ({ rate, drainUntilMs }: DelayBasedRate, nowMs: number): number =>
   nowMs < drainUntilMs ? rate * DRAIN_PART : rate
 
-/** Every UPDATE_MS while bulk flows. */
+/** Adjusts the rate to a new measurement. Call it every UPDATE_MS while bulk data flows. */
 export function updateRate(state: DelayBasedRate, { nowMs, queueMs, throughput, rttMs }: Measurement): void {
   const { history } = state
   history.push({ throughput, rate: state.rate })
   if (history.length > HISTORY_MAX) history.shift()
   if (queueMs === Infinity) return
-  // Bytes that arrived faster than they were sent had been held up: TCP delivers nothing behind a lost packet.
+  // The peak throughput is capped at the peak rate. Bytes that arrive faster than they were sent had been held up by
+  // TCP behind a lost packet.
   const most = Math.min(greatest(history, 'throughput'), greatest(history, 'rate'))
   const targetMs = TARGET_MS * (TARGET_AT_RATE / Math.max(1, most)) ** (1 / 4)
   const settlingMs = SETTLING * (rttMs + REACTION_MS)
   const isEmpty = queueMs < targetMs * EMPTY_PART
-  // It counts as well when another peer drains the queue: so all peers come to drain at the same time, and it does
-  // become empty.
+  // An empty queue restarts the drain timer even if another peer drained it. All peers on the link thus come to drain
+  // at the same time, so the queue really becomes empty.
   if (isEmpty || state.emptyMs === -Infinity) state.emptyMs = nowMs
   if (nowMs > state.emptyMs + EMPTY_EVERY_MS) {
     state.emptyMs = nowMs
@@ -138,12 +154,13 @@ const greatest = (history: DelayBasedRate['history'], field: 'throughput' | 'rat
 
 /** A sender that uses less than this part of its share is limited by something else. */
 const SHARE_USED = 0.8
-/** The factor by which such a sender may become faster. */
+/** The factor by which a sender that does not use its whole share may speed up. */
 const SHARE_GROWTH = 1.5
 
 /**
- * The rate that each sender is allowed, so that all of them together send `total`: what slow senders leave is shared by
- * the others (max-min fairness, Bertsekas and Gallager, Data Networks, 6.5.2). `speeds`: at which they send now.
+ * Returns the rate that each sender is allowed, so that all senders together send `total`. Faster senders share the
+ * bandwidth that slow senders leave unused (max-min fairness, Bertsekas and Gallager, Data Networks, 6.5.2). `speeds`
+ * are the senders' current speeds.
  */
 export function fairShares(total: number, speeds: readonly number[]): number[] {
   let left = total

@@ -15,24 +15,25 @@ const PULSE_MAX = 80
 
 const ask = record({})
 const answer = record({
-  /** When the request arrived, in microseconds by a clock of the answering peer that is never set. */
+  /** The time at which the request arrived, in microseconds by the answering peer's monotonic clock. */
   atUs: integer(0, COUNT_MAX),
   /**
-   * Bytes of bulk read from the asker by then, since they are connected. Peers of versions without pulses pace bulk by
-   * it.
+   * The bytes of bulk data read from the asking peer since the two peers connected. Releases without pulses pace bulk
+   * data by this count.
    */
   readBytes: integer(0, COUNT_MAX),
 })
 
 const pulseShape = record({
-  /** When it was sent, in microseconds by a clock of its sender that is never set. */
+  /** The time at which the pulse was sent, in microseconds by its sender's monotonic clock. */
   atUs: integer(0, COUNT_MAX),
-  /** Bytes of bulk that its sender has read from the receiver, since they are connected. */
+  /** The bytes of bulk data that the pulse's sender has read from its receiver since the two peers connected. */
   readBytes: integer(0, COUNT_MAX),
   /** The queueing delay of messages from the receiver to the sender, in microseconds; absent while it is unknown. */
   queueUs: optional(integer(0, COUNT_MAX)),
   /**
-   * Bytes a second that the receiver may send to the sender, whose access link others use as well; absent: no limit.
+   * The bytes per second that the pulse's receiver may send to its sender, whose access link other peers use as well.
+   * If it is absent, there is no limit.
    */
   share: optional(integer(1, COUNT_MAX)),
 })

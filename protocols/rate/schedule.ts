@@ -8,21 +8,21 @@
  */
 export const DAYS = ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'] as const
 
-/** Days from Sunday, minutes from midnight. */
+/** A time of the week by the wall clock. `day` counts from Sunday, and `minute` from midnight. */
 export type WallTime = { readonly day: number; readonly minute: number }
 
 type Hours = Pick<Rule, 'from' | 'until' | 'days'>
 
 export type Rule = {
-  /** `other-sites`, `*` for all peers, a site's name, or `site/peer`. */
+  /** The peers to which the rule applies: `other-sites`, `*` for all peers, a site's name, or `site/peer`. */
   readonly to: string
-  /** In bytes a second, sent and received; undefined: no limit. */
+  /** The upload and download limits in bytes per second. Undefined means no limit. */
   readonly up?: number | undefined
   readonly down?: number | undefined
-  /** Minutes from midnight; both undefined: all day. */
+  /** The start and end of the rule's hours, in minutes from midnight. If both are undefined, the rule applies all day. */
   readonly from?: number | undefined
   readonly until?: number | undefined
-  /** Days on which it begins, from Sunday; undefined: every day. */
+  /** The weekdays on which the rule's hours begin, with 0 for Sunday. Undefined means every day. */
   readonly days?: readonly number[] | undefined
 }
 
@@ -47,12 +47,15 @@ const RATE = /^(\d{1,9}(?:\.\d{1,3})?)\s*([kKMG]?)(bit|B|iB)(?:\/s|ps)?$/
 const TIME = /^([01]?\d|2[0-4]):([0-5]\d)$/
 const FACTOR: Readonly<Record<string, number>> = { '': 1, k: 1e3, K: 1e3, M: 1e6, G: 1e9 }
 const BINARY: Readonly<Record<string, number>> = { '': 1, k: 1024, K: 1024, M: 1024 ** 2, G: 1024 ** 3 }
-/** At less, even requests take longer than their timeouts. */
+/** The lowest rate that a rule may set. At a lower rate, even requests take longer than their timeouts. */
 export const RATE_BYTES_PER_S_MIN = 8_000
-/** 100 Gbit/s: no peer is faster. */
+/** The highest rate that a rule may set, 100 Gbit/s. No peer is faster. */
 export const RATE_BYTES_PER_S_MAX = 12.5e9
 
-/** `40Mbit`, `5MB`, `4.5MiB`, with or without `/s`: bytes a second; undefined when it is not a rate. */
+/**
+ * Parses a rate such as `40Mbit`, `5MB` or `4.5MiB`, with or without `/s`, into bytes per second. Returns undefined if
+ * the text is invalid or out of range.
+ */
 export function parseRate(text: string): number | undefined {
   const [, number = '', prefix = '', unit = ''] = RATE.exec(text.trim()) ?? []
   if (unit === '') return undefined
@@ -61,20 +64,20 @@ export function parseRate(text: string): number | undefined {
   return bytes >= RATE_BYTES_PER_S_MIN && bytes <= RATE_BYTES_PER_S_MAX ? bytes : undefined
 }
 
-/** `8:00`, `18:30`, `24:00`: minutes from midnight. */
+/** Parses a time such as `8:00`, `18:30` or `24:00` into minutes from midnight. */
 export function parseTime(text: string): number | undefined {
   const [, hours = '', minutes = ''] = TIME.exec(text) ?? []
   const at = Number(hours) * 60 + Number(minutes)
   return hours === '' || at > 24 * 60 ? undefined : at
 }
 
-/** `22:00-06:00` */
+/** Parses a range of hours such as `22:00-06:00`. */
 export function parseHours(text: string): { from: number; until: number } | undefined {
   const [from, until, ...more] = text.split(/\s*[-–]\s*/).map(parseTime)
   return from === undefined || until === undefined || more.length > 0 ? undefined : { from, until }
 }
 
-/** `mon-fri`, `sat,sun`, `fri-mon`: days from Sunday. */
+/** Parses weekdays such as `mon-fri`, `sat,sun` or `fri-mon` into numbers, with 0 for Sunday. */
 export function parseDays(text: string): readonly number[] | undefined {
   const days = new Set<number>()
   for (const part of text.toLowerCase().split(',')) {

@@ -8,7 +8,10 @@ import { boolean, list, record, type Of } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/reach/1'
 
-/** All of them are dialled within a few seconds; a host with more sends the first ones. */
+/**
+ * The most addresses in one request, few enough to dial them all within a few seconds. A host with more addresses sends
+ * only the first.
+ */
 export const ADDRESSES_MAX = 8
 const ASK_BYTES_MAX = 4 * 1024
 
@@ -17,7 +20,7 @@ const ask = record({
   addresses: list(address, ADDRESSES_MAX),
 })
 const answer = record({
-  /** The asking peer could be dialled at one of them. */
+  /** Whether the asking peer could be dialled at any of its addresses. */
   dialled: boolean,
   /** The answering peer is reachable itself, as far as it knows, and can be a relay. */
   relays: boolean,

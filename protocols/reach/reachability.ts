@@ -1,21 +1,28 @@
-/** Whether a peer needs relays, and which, from the answers of others (messages.ts). */
+/** Decides whether a peer needs relays and chooses them, from other peers' attempts to dial it (messages.ts). */
 import type { PeerId } from '../ids.ts'
 import type { ReachAnswer } from './messages.ts'
 
-/** With two, the peer stays reachable when one of them fails. */
+/** The number of relays that a peer uses. With two, the peer stays reachable when one relay fails. */
 export const RELAYS = 2
 
-/** At least one peer could dial this one and none failed to, so it can be a relay for others. */
+/**
+ * Returns whether at least one peer could dial this peer and none failed to. This peer can then be a relay for other
+ * peers.
+ */
 export function isReachable(answers: ReadonlyMap<PeerId, ReachAnswer>): boolean {
   const all = [...answers.values()]
   return all.length > 0 && all.every(({ dialled }) => dialled)
 }
 
 /**
- * No relays while all asked peers can dial this one. Otherwise reachable peers that this peer dialled itself, in this
- * order: those that could not dial it, as they are outside of its NAT; the current relays, so that addresses stay the
- * same; then by `rank`, which spreads peers over relays. A peer of a metered site is a relay only if no other peer outside
- * of the NAT can be.
+ * Chooses this peer's relays, or none while every asked peer can dial it. The candidates are reachable peers that this
+ * peer dialled itself. In order of priority, it prefers:
+ *
+ * - peers that could not dial this peer, because they are outside its NAT;
+ * - the current relays, so that this peer's addresses stay the same;
+ * - peers with a lower `rank`, which spreads peers over relays.
+ *
+ * A peer of a metered site is chosen only if no other peer outside the NAT can be a relay.
  */
 export function chooseRelays(
   answers: ReadonlyMap<PeerId, ReachAnswer>,

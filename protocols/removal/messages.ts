@@ -12,15 +12,15 @@ const BYTES_MAX = 512
 
 const shape = record({
   /**
-   * How far the sender has applied the mesh's log, with the removal. A receiver that has applied more, and is a peer
-   * there, was admitted again, and the sender is behind.
+   * The generation and index up to which the sender has applied the mesh's log, which includes the removal. If the
+   * receiver has applied more and is still a peer, it was admitted again and the sender is behind.
    */
   generation: integer(0, 2 ** 52),
   index: integer(0, 2 ** 52),
   atMs: integer(0, 2 ** 48),
   /** The name of the peer on which the removal was requested; empty when the log does not have it. */
   by: text(64, 0),
-  /** A spare has its place and its VMs. */
+  /** Whether a spare host has replaced the removed peer and has its VMs. */
   isReplaced: optional(boolean),
 })
 

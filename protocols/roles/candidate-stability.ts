@@ -1,5 +1,6 @@
 /**
- * How stable the leader's view of each candidate is: one that comes and goes must stay longer before it is relied on.
+ * Tracks how steadily the leader can reach each candidate for a vote. A candidate that flaps must stay reachable for
+ * longer before the leader relies on it.
  */
 import type { Candidate } from './candidate.ts'
 
@@ -8,12 +9,15 @@ export type Sights = Map<string, Sight>
 
 export const newSights = (): Sights => new Map()
 
-/** An earlier loss is forgotten after this time without another one. */
+/** One earlier outage of a candidate is forgotten each time that this much time passes without another outage. */
 const FORGIVEN_MS = 600_000
-/** More losses count as this many, which multiplies the waiting time by 32. */
+/** The most outages that are counted for a candidate. This many multiply the time for which it must be stable by 32. */
 const LOSSES_MAX = 5
 
-/** Updates the view. For a new candidate the time counts for which membership has seen it so already. */
+/**
+ * Records which candidates are reachable. A new candidate is credited with the time for which the membership protocol
+ * has already seen it in that state.
+ */
 export function observe(sights: Sights, candidates: readonly Candidate[], nowMs: number): void {
   const there = new Set(candidates.map(({ member }) => member))
   for (const member of sights.keys()) if (!there.has(member)) sights.delete(member)
@@ -28,7 +32,7 @@ export function observe(sights: Sights, candidates: readonly Candidate[], nowMs:
   }
 }
 
-/** How long a candidate has been reachable, or unreachable. */
+/** Returns how long a candidate has been continuously reachable, or continuously unreachable. */
 export const stableMs = (sights: Sights, member: string, nowMs: number): number =>
   nowMs - (sights.get(member)?.sinceMs ?? nowMs)
 

@@ -5,51 +5,66 @@
 import type { PeerId } from '../ids.ts'
 
 export type Candidate = {
-  /** `peer#incarnation`: the peer's present log of the group. */
+  /** The member id, `peer#incarnation`, which identifies the peer's current log of the group. */
   readonly member: string
   readonly peer: PeerId
   readonly site: string
-  /** Peers with the same uplink are cut off together. A site has its own unless the configuration names another. */
+  /**
+   * The peer's uplink. Peers with the same uplink are cut off together. Each site has its own uplink unless the
+   * configuration names another.
+   */
   readonly uplink: string
   readonly uptimeMs: number
-  /** Whether it is reachable, and for how long that has been so, as far as the leader has observed. */
+  /** Whether the peer is reachable. `standingMs` is the time for which the leader has seen that unchanged. */
   readonly reachable: boolean
   readonly standingMs: number
   readonly power: 'mains' | 'battery'
   /** Smoothed round trips to other peers, in ms. */
   readonly rttMs: Readonly<Record<PeerId, number>>
   readonly noVote: boolean
-  /** Its site pays for each byte to other sites. That does not matter in the site's own group. */
+  /**
+   * Whether the peer's site pays for each byte that it exchanges with other sites. This is ignored in the site's own
+   * group.
+   */
   readonly metered?: boolean | undefined
-  /** Agreed, until it is revoked: the peer loses its vote. */
+  /** Whether the replicated state marks the peer as draining. The peer loses its vote until that is revoked. */
   readonly draining: boolean
-  /** About to stop, and likely to return: it loses its vote if another peer can take it. */
+  /** Whether the peer is about to stop, probably to return later. It loses its vote if another peer can take the vote. */
   readonly leaving: boolean
-  /** Has nearly all that the leader has committed; false for a peer that is no member. */
+  /** Whether the peer has nearly all entries that the leader has committed. It is false for a peer that is not a member. */
   readonly caughtUp: boolean
-  /** In a site's group: it runs no VMs there, and is a peer of the site or of another one (witnesses.ts). */
+  /**
+   * Set if the peer is a witness in a site's group and so runs no VMs there. A `local` witness belongs to that site,
+   * and a `remote` witness to another site (witnesses.ts).
+   */
   readonly witness?: 'local' | 'remote' | undefined
 }
 
-/** An unmeasured round trip counts as this: an average value for a WAN. */
+/** The round-trip time assumed for a link that was not measured: an average value for a WAN. */
 const RTT_UNKNOWN_MS = 150
 const RTT_WORST_MS = 300
 const DAY_MS = 86_400_000
 
-/** Points of a perfect voter, by what they are given for. */
+/** The most points that a candidate can score for each criterion. */
 const WEIGHTS = { near: 40, steady: 20, mains: 20, uptime: 20 } as const
 /**
- * A present voter is replaced only by a candidate that is better by this: more than uptime, power or one loss can
- * change alone, so that none of them moves a vote by itself.
+ * The bonus points of a current voter, which a candidate must outscore to replace it. The bonus is more than uptime,
+ * power source or one outage can change the score, so none of them alone moves a vote.
  */
 export const INCUMBENT_POINTS = 25
-/** The same for a learner that was chosen to vote: more than measurements vary. */
+/**
+ * The bonus points of a learner that was already chosen to vote. The bonus is larger than the noise in the
+ * measurements.
+ */
 export const CHOSEN_POINTS = 12
 
 type Measured = Pick<Candidate, 'peer' | 'rttMs'>
 type Rated = Measured & Pick<Candidate, 'uptimeMs' | 'power'>
 
-/** 0..100. Independent of who votes now, so that one change of voters does not cause another. */
+/**
+ * Returns a candidate's score, from 0 to 100. It does not depend on the current voters, so that one change of voters
+ * does not cause another.
+ */
 export function scoreOf(candidate: Rated, pool: readonly Measured[], losses: number): number {
   const near = 1 - Math.min(medianRttMs(candidate, pool), RTT_WORST_MS) / RTT_WORST_MS
   const uptime = Math.min(candidate.uptimeMs, DAY_MS) / DAY_MS
@@ -61,7 +76,10 @@ export function scoreOf(candidate: Rated, pool: readonly Measured[], losses: num
   )
 }
 
-/** The median round trip to the other voters, which is what a commit takes. 0 if there are none. */
+/**
+ * Returns the median round trip from a candidate to `others`, or 0 if there are none. With the voters as `others`, this
+ * is the time that a commit takes.
+ */
 export function medianRttMs(candidate: Measured, others: readonly Measured[]): number {
   const all = new Float64Array(others.length)
   let count = 0
@@ -69,7 +87,10 @@ export function medianRttMs(candidate: Measured, others: readonly Measured[]): n
   return all.subarray(0, count).sort()[Math.floor((count - 1) / 2)] ?? 0
 }
 
-/** Both may have measured it; the longer round trip counts, because it delays a commit. */
+/**
+ * Returns the round trip between two peers. If both have measured it, the longer value counts, because it delays a
+ * commit.
+ */
 function rttBetween(a: Measured, b: Measured): number {
   const there = a.rttMs[b.peer]
   const back = b.rttMs[a.peer]

@@ -2,48 +2,54 @@
  * Chooses the peers of two other sites that keep a copy of a site's log, so that its records survive the loss of the
  * site (design.md, section 2). Pure.
  *
- * They follow the log (protocols/follow/) and are no members: they never vote, and no commit waits for them. A learner
- * would get two to twenty heartbeats a second over the WAN, and would keep a group with a sole voter from sleeping; a
- * follower costs two questions an hour. The choice is agreed in the site's own log, so that later leaders and the peers
- * themselves know it.
+ * These peers follow the log (protocols/follow/) and are not members: they never vote, and no commit waits for them. A
+ * learner would get two to twenty heartbeats a second over the WAN, and would keep a group with a sole voter from
+ * sleeping; a follower costs two requests an hour. The choice is agreed in the site's own log, so that later leaders
+ * and the peers themselves know it.
  *
  *   (none) ──best score, reachable for STABLE_MS, behind no site or uplink of another copy──▶ keeps a copy
  *   keeps a copy ──unreachable for COPY_LOST_MS while another peer has room, draining, removed──▶ replaced
  *
- * A better peer is no reason to move a copy, because each move sends the whole log over the WAN. A metered site or a draining
- * peer keeps a copy only if there would be no other.
+ * A better peer is no reason to move a copy, because each move sends the whole log over the WAN. A metered site or a
+ * draining peer keeps a copy only if there would be no other.
  */
 import type { PeerId } from '../ids.ts'
 import { type Candidate, scoreOf } from './candidate.ts'
 import { STABLE_MS } from './plan.ts'
 
 export const COPIES = 2
-/** Longer than most outages: a peer that returns has little to catch up on. */
+/**
+ * The time after which an unreachable holder of a log copy is replaced. It is longer than most outages, because a peer
+ * that returns has little to catch up on.
+ */
 export const COPY_LOST_MS = 600_000
 
 export type Offer = Pick<
   Candidate,
   'peer' | 'site' | 'uplink' | 'uptimeMs' | 'power' | 'rttMs' | 'draining' | 'metered'
 > & {
-  /** It is reachable and has answered. */
+  /** Whether the peer is reachable and has answered. */
   readonly reachable: boolean
-  /** How long that has been so, or not. */
+  /** The time for which `reachable` has been unchanged. */
   readonly forMs: number
-  /** It can keep another copy. */
+  /** Whether the peer can keep one more log copy. */
   readonly hasRoom: boolean
 }
 
 export type Look = {
   /** The peers that keep a copy now, as agreed. */
   readonly current: readonly PeerId[]
-  /** Peers of other sites: the admitted ones of `current`, and some that have answered; one entry for each peer. */
+  /**
+   * One entry for each candidate in another site: the peers of `current` that are still admitted, and some peers that
+   * have answered.
+   */
   readonly offers: readonly Offer[]
   /** The leader, and the uplink of its site. */
   readonly self: PeerId
   readonly uplink: string
 }
 
-/** The peers that should keep a copy, in order of ids. */
+/** Returns the peers that should keep a copy of the log, sorted by id. */
 export function chooseLogHolders(look: Look): PeerId[] {
   const { current, offers, self, uplink } = look
   const score = (offer: Offer): number => scoreOf(offer, [{ peer: self, rttMs: {} }], 0)
@@ -64,7 +70,7 @@ export function chooseLogHolders(look: Look): PeerId[] {
   take(present, apart('site'))
   take(best, (offer) => spread(offer) && offer.uplink !== uplink)
   take(best, spread)
-  // A copy behind the same uplink is better than none, and so is a metered, an unreachable or a draining one.
+  // A copy behind the same uplink is better than no copy, and so is a copy on a metered, unreachable or draining peer.
   take(best, apart('site'))
   if (chosen.length === 0) chosen.push(...[...present, ...best, ...sound, ...held].slice(0, 1))
   take(sound, apart('site'))

@@ -11,9 +11,9 @@ export const PROTOCOL = '/godwit/copies/1'
 const group = text(96)
 
 const askShape = tagged({
-  /** Could the peer keep a copy of the group's log? */
+  /** Asks whether the peer could keep a copy of the group's log. */
   offer: record({ group }),
-  /** The log names the peer as one that keeps a copy: it should follow the log from now on. */
+  /** Tells the peer that it was chosen to keep a copy, and should follow the log from now on. */
   keep: record({ group }),
 })
 export const copyAsk = codec('copies ask', askShape)
@@ -21,13 +21,13 @@ export const copyAsk = codec('copies ask', askShape)
 const answerShape = record({
   /** The peer has the copy, or has started to follow the log. */
   keeps: boolean,
-  /** It can keep another copy. */
+  /** Whether the peer can keep one more log copy. */
   hasRoom: boolean,
-  /** Empty for the site's own uplink. */
+  /** The name of the peer's uplink, or an empty string for its site's own uplink. */
   uplink: text(NAME_LENGTH_MAX, 0),
   uptimeMs: integer(0, 2 ** 48),
   power: known('mains', 'battery'),
-  /** For the choice of a witness; absent in versions that cannot be one. */
+  /** `noVote` and `level` serve to choose a witness. Releases that cannot be a witness omit them. */
   noVote: optional(boolean),
   level: optional(integer(1, 2 ** 16)),
 })

@@ -1,26 +1,33 @@
 /**
- * Which failures would stop changes to a group, by where its voters are. Of each failure that is likely by itself (a site, a line that several
- * sites share, a long link between regions) it tells what goes on; and how many sites would have to fail together. Pure.
+ * Computes which failures would stop changes to a group, from the locations of its voters. For each likely single
+ * failure (a site, an uplink that several sites share, a long link between regions) it reports which sites keep a
+ * quorum. It also reports how many sites would have to fail together. Pure.
  */
 import type { Side } from './sides.ts'
 
 type Voter = { readonly site: string; readonly uplink: string }
 
 export type Cut = {
-  /** What fails: one site; a shared line; the links between these sites and all others; or any `count` of these sites together. */
+  /**
+   * The kind of failure: one site, a shared uplink, the links between `sites` and all other sites, or any `count` of
+   * `sites` together.
+   */
   readonly what: 'site' | 'uplink' | 'region' | 'any'
-  /** Of the shared line. */
+  /** The name of the shared uplink that fails. */
   readonly uplink?: string
   readonly count: number
   readonly sites: readonly string[]
-  /** The voters at these sites. With `any`: of as many sites as it takes. */
+  /** The number of voters at `sites`. For the kind `any`, only the `count` sites with the most voters are counted. */
   readonly lost: number
   readonly voters: number
-  /** Who can change the group's state meanwhile. */
+  /** Which sites can still change the group's state during the failure. `these` means the sites in `sites`. */
   readonly goesOn: 'others' | 'these' | 'nobody'
 }
 
-/** Failures that stop everything come first, then those that leave most sites without a say. */
+/**
+ * Returns the likely failures of a group. Failures that stop all changes come first, then failures that leave most
+ * sites without a quorum.
+ */
 export function cutsOf(voters: readonly Voter[], sides: readonly Side[]): Cut[] {
   const votersAt = (sites: readonly string[]): number =>
     voters.filter(({ site }) => sites.includes(site)).length
@@ -44,7 +51,7 @@ export function cutsOf(voters: readonly Voter[], sides: readonly Side[]): Cut[] 
   })
   const regions = (sides.length < 2 ? [] : sides).flatMap((side) => {
     const there = votersAt(side)
-    // Of two sides one is the rest of the other.
+    // With only two regions, cutting off either region is the same failure, so it is listed once.
     if (sides.length === 2 && side === sides[0]) return []
     return [cut('region', side, there, isMajority(there) ? { goesOn: 'these' } : {})]
   })

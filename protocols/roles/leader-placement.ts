@@ -4,19 +4,25 @@
  */
 import { type Candidate, medianRttMs } from './candidate.ts'
 
-/** How much better another voter must be, for how long, and how long after the last change of leader. */
+/**
+ * Leadership moves only to a voter whose latency is at most BETTER_SHARE of the leader's and at least BETTER_MS lower.
+ * That must hold for BETTER_FOR_MS, and LEAD_MS_MIN must have passed since the last change of leader.
+ */
 const BETTER_SHARE = 0.8
 const BETTER_MS = 5
 const BETTER_FOR_MS = 30_000
 const LEAD_MS_MIN = 300_000
-/** A leader on battery power is replaced, unless the alternative is farther away by this. */
+/**
+ * The latency penalty of a voter on battery power. A leader on battery is replaced unless the alternative is about this
+ * much farther away.
+ */
 const BATTERY_MS = 50
 
 export type Placing = {
   /** When this peer became the leader, or last tried to transfer leadership. */
   lastMs: number
   better: { readonly member: string; readonly sinceMs: number } | undefined
-  /** Voters to which a transfer was tried, and when. */
+  /** The time of the last attempt to transfer leadership to each voter. */
   readonly tried: Map<string, number>
 }
 
@@ -44,7 +50,8 @@ export function placeLeader(
     placing.better = undefined
     return undefined
   }
-  // Among voters at the same distance each measurement may prefer another one; that does not restart the waiting time.
+  // Among voters at the same distance, each measurement may prefer a different voter. That does not restart the waiting
+  // time.
   if (placing.better === undefined || !better.includes(placing.better.member))
     placing.better = { member: best, sinceMs: nowMs }
   if (nowMs - placing.better.sinceMs < BETTER_FOR_MS || nowMs - placing.lastMs < LEAD_MS_MIN) return undefined

@@ -9,7 +9,10 @@ import { countOf, excessOf, mostOf } from './spread.ts'
 import { choose, type Kind, type Scored, type Sided, type Target, targetOf } from './targets.ts'
 import { mayVote, WITNESS_STABLE_MS, withIdleWitnesses } from './witnesses.ts'
 
-/** A spare is chosen when it was reachable for this long (ServerStabilizationTime in Consul's autopilot). */
+/**
+ * A non-voter can be chosen to vote once it has been reachable for this long (ServerStabilizationTime in Consul's
+ * autopilot).
+ */
 export const STABLE_MS = 10_000
 /**
  * A voter is replaced when it was unreachable for this long: longer than a restart of the peer, shorter than a repair
@@ -23,7 +26,10 @@ const TIMEOUT_MS = {
   'no-vote': 0,
   lost: 0,
   surplus: STABLE_MS,
-  /** Another site or uplink would get a voter. A site that returns must be stable first. */
+  /**
+   * Replacing the voter would spread the votes over more sites or uplinks. The delay lets a site that returns prove
+   * stable first.
+   */
   spread: 60_000,
   score: 300_000,
 } as const
@@ -34,7 +40,10 @@ type Doubt = { readonly why: Why; readonly sinceMs: number }
 
 export type Roles = {
   readonly kind: Kind
-  /** All candidates without a vote are kept as learners, in groups whose log is not followed by other means. */
+  /**
+   * Whether all candidates without a vote are kept as learners. It is set for groups whose log peers cannot follow by
+   * other means.
+   */
   readonly keepsAll: boolean
   readonly sights: Sights
   readonly doubts: Map<string, Doubt>
@@ -69,10 +78,10 @@ export type Event =
   | {
       readonly kind: 'look'
       readonly nowMs: number
-      /** The leader, as a member. */
+      /** The leader's member id. */
       readonly self: string
       readonly members: Members
-      /** All admitted members, reachable or not, and spares that have answered; one for each peer. */
+      /** One entry for each admitted member, reachable or not, and for each other peer that has answered the leader. */
       readonly candidates: readonly Candidate[]
     }
   /** The change or transfer has succeeded, or was refused. */
@@ -84,13 +93,13 @@ export type Plan = {
   readonly look: Look
   readonly target: Target
   readonly byMember: ReadonlyMap<string, Sided>
-  /** Candidates that should vote and do not, the best first, as many as there are places. */
+  /** The non-voters that should become voters, best first, limited to the number of open seats. */
   readonly coming: readonly Candidate[]
   /** Voters to replace now, the most urgent first. */
   readonly going: readonly string[]
-  /** Target number of voters less the present number. */
+  /** The target number of voters minus the current number. */
   readonly growth: number
-  /** Number of learners to keep: one beside a sole voter. */
+  /** The number of learners to keep: all with `keepsAll`, one beside a sole voter, and otherwise none. */
   readonly learners: number
 }
 
@@ -111,7 +120,7 @@ export function planOf(roles: Roles, look: Look): Plan {
   const eligible = candidates.filter(mayVote)
   const target = targetOf(roles.kind, eligible, new Set(sides.values()))
   const usable = eligible.filter(isUsable)
-  // Each candidate is rated by its round trips to all others, so this is computed once.
+  // The scores are computed only once, because each score reads the candidate's round trips to all other candidates.
   const points = new Map(
     eligible.map((each) => [each.member, pointsOf(roles, each, eligible, isVoter, nowMs)]),
   )
@@ -133,7 +142,10 @@ export function planOf(roles: Roles, look: Look): Plan {
   return { look, target, byMember, coming, going, growth, learners }
 }
 
-/** The same candidates, with `noVote` on the metered ones while any other can vote: a vote costs more than all else that they send. */
+/**
+ * Returns the candidates with `noVote` set on metered peers, as long as any other peer can vote. Voting causes more
+ * traffic than everything else that a metered peer sends.
+ */
 function withIdleMetered(
   candidates: readonly Candidate[],
   isUsable: (candidate: Candidate) => boolean,
@@ -170,7 +182,7 @@ function isSoonBetter(
 const isNew = ({ sights, givenUp }: Roles, { member }: Candidate, nowMs: number): boolean =>
   lossesOf(sights, member, nowMs) === 0 && !givenUp.has(member)
 
-/** Drops what is known of members that have left, or changed their part. */
+/** Drops the state kept about members that have left, or have gained or lost their vote. */
 function forget(
   { chosen, doubts, givenUp }: Roles,
   look: Look,
@@ -183,7 +195,7 @@ function forget(
   for (const member of doubts.keys()) if (!voters.includes(member)) doubts.delete(member)
 }
 
-/** Why a voter must be replaced, whatever the alternatives; undefined if it may stay. */
+/** Returns the reason why a voter must be replaced whatever the alternatives are, or undefined if it may stay. */
 function reasonToReplace(roles: Roles, candidate: Candidate | undefined, nowMs: number): Why | undefined {
   if (candidate === undefined) return 'removed'
   if (candidate.draining || candidate.leaving) return 'draining'
@@ -192,7 +204,10 @@ function reasonToReplace(roles: Roles, candidate: Candidate | undefined, nowMs: 
   return lost ? 'lost' : undefined
 }
 
-/** Whether a spare may be chosen. Each earlier loss doubles the time for which it must be stable. */
+/**
+ * Returns whether a non-voter may be chosen to vote. Each earlier outage doubles the time for which it must have been
+ * reachable.
+ */
 function isReady(
   { sights, givenUp }: Roles,
   { member, reachable, leaving }: Candidate,
@@ -222,7 +237,7 @@ const best = (from: readonly Candidate[], points: ReadonlyMap<string, number>, t
     target,
   )
 
-/** Voters that may stay while there is no replacement, reachable ones first. */
+/** Returns the voters that may stay while there is no replacement, reachable voters first. */
 function incumbents(
   roles: Roles,
   look: Look,
@@ -238,7 +253,7 @@ function incumbents(
     .toSorted((a, b) => last(a) - last(b) || (a < b ? -1 : 1))
 }
 
-/** Of the voters that are not wanted, those for which the reason has lasted long enough. */
+/** Returns the unwanted voters whose reason for replacement has lasted long enough, the most urgent first. */
 function replaceable(
   roles: Roles,
   look: Look,
@@ -251,7 +266,8 @@ function replaceable(
   const places = (list: readonly string[]): Sided[] => list.flatMap((member) => byMember.get(member) ?? [])
   const wider = out.length > 0 && isWider(places(wanted), places(members.voters), target)
   const less = wanted.length < members.voters.length
-  // The surplus must last, not the choice of its voter: among equal voters another one may be worse in each step.
+  // The timer of a surplus carries over to whichever voter is unwanted now, because among equal voters a different
+  // voter may score worst in each step.
   const surplusMs: number[] = []
   for (const [member, { why, sinceMs }] of roles.doubts) {
     if (out.includes(member)) continue

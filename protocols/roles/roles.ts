@@ -24,11 +24,11 @@ import type { Sided } from './targets.ts'
 
 /** A learner that has not caught up by then is replaced. The largest snapshot takes as long at 10 Mbit/s. */
 export const CATCH_UP_MS = 120_000
-/** Such a learner is not chosen again for this long, which doubles each time. */
+/** The backoff before a learner that failed to catch up is chosen again. It doubles with each failure. */
 const GIVEN_UP_MS = { min: 60_000, max: 3_600_000 }
 /** After this time a change or transfer counts as ended, even if no result was reported. */
 const IN_FLIGHT_MS = 10_000
-/** Changes of one entry: the core takes 14, two for each voter. */
+/** The most membership changes in one log entry. The Raft core accepts 14, two for each voter. */
 const CHANGES_MAX = 14
 
 export type Effect =
@@ -56,7 +56,10 @@ export function step(roles: Roles, event: Event): Effect[] {
   return [effect]
 }
 
-/** Leadership is transferred before the leader loses its vote, drains or stops, and at once by a witness in another site. */
+/**
+ * Transfers leadership before the leader loses its vote, drains or stops. A witness in another site transfers
+ * leadership at once.
+ */
 function transferBeforeLeaving(roles: Roles, { look, going, byMember }: Plan): Effect | undefined {
   const { self, members, nowMs } = look
   const own = byMember.get(self)
@@ -66,7 +69,7 @@ function transferBeforeLeaving(roles: Roles, { look, going, byMember }: Plan): E
     .flatMap((member) => byMember.get(member) ?? [])
     .filter((each) => each.member !== self && each.reachable && each.caughtUp && each.witness !== 'remote')
   const staying = able.filter((each) => !each.draining && !each.leaving && !each.noVote)
-  // A site is better led by a peer that is drained than from outside.
+  // A draining peer of the site is a better leader than a witness in another site.
   const heirs = isRemote && staying.length === 0 ? able.filter(({ leaving }) => !leaving) : staying
   const heir = nextHeir(roles.placing, heirs, going, nowMs)
   if (heir === undefined) return undefined
@@ -77,7 +80,10 @@ function transferBeforeLeaving(roles: Roles, { look, going, byMember }: Plan): E
   }
 }
 
-/** Prefers voters that stay to those that leave, and those that were not tried lately. */
+/**
+ * Chooses the target of a leadership transfer. It prefers voters that will keep their vote, and then the voter that was
+ * tried least recently.
+ */
 function nextHeir(
   placing: Placing,
   heirs: readonly Candidate[],
@@ -95,7 +101,10 @@ function nextHeir(
   return heir
 }
 
-/** Learners that have caught up get their votes, and the voters that they replace lose theirs, in one change. */
+/**
+ * Returns one change that promotes the learners that have caught up and demotes or removes the voters that they
+ * replace.
+ */
 function replace(roles: Roles, plan: Plan): Effect | undefined {
   const { look, coming, growth } = plan
   const { self, members } = look
@@ -149,7 +158,7 @@ function swap(
   )
 }
 
-/** A future voter is a learner first, and is given up if it does not catch up. */
+/** Adds future voters as learners first, and gives up on a learner that does not catch up in time. */
 function addLearners(roles: Roles, { look, coming }: Plan): Effect | undefined {
   const { nowMs, members } = look
   for (const { member, caughtUp } of coming) {
@@ -178,7 +187,8 @@ function giveUp({ chosen, givenUp }: Roles, member: string, nowMs: number): void
  */
 function adjustLearners(roles: Roles, { look, byMember, learners }: Plan): Effect | undefined {
   const { members, candidates } = look
-  // A learner gets heartbeats, and is there to take over the vote.
+  // A learner receives heartbeats and must be able to take over the vote, so unreachable, metered and `noVote` peers
+  // rank last.
   const unfitness = ({ member, metered, noVote, reachable }: Candidate): number =>
     !reachable && !members.learners.includes(member) ? 4 : 2 * Number(metered === true) + Number(noVote)
   const others = candidates

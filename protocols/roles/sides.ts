@@ -1,11 +1,11 @@
 /**
- * Which sites are cut off together, as far as round trips tell: sites on one side of a long link are near to each other, and far from the
- * others. Single-linkage clustering: the shortest links that connect all sites form a tree, and where a few of them are much longer than
- * the rest, the mesh is likely to break.
+ * Groups sites into *sides*, which are likely to be cut off together, judging by round trips. Sites on one side of a
+ * long link are near to each other, and far from the others. Single-linkage clustering: the shortest links that connect
+ * all sites form a tree, and where a few of them are much longer than the rest, the mesh is likely to break.
  *
  *    a─12─b─14─c─────90─────d─11─e     two sides: a b c, and d e
  *
- * Only connected peers know their round trip. A site that has none to the others yet is on no side.
+ * Only connected peers know their round trip. A site that has not measured any other site yet is on no side.
  */
 import type { PeerId } from '../ids.ts'
 
@@ -17,18 +17,21 @@ type Measured = {
 
 type Link = { readonly a: string; readonly b: string; readonly rttMs: number }
 
-/** Sites, in order of their ids. */
+/** The sites on one side of a long link, sorted by id. */
 export type Side = readonly string[]
 
-/** A shorter round trip is one within a region. */
+/** The shortest round trip that can separate two sides of the mesh. Sites that are closer are in the same region. */
 const LONG_MS = 30
-/** How much longer the links between sides are than all others. */
+/** The factor by which links between sides of the mesh must be longer than all other links of the spanning tree. */
 const LONGER = 2
 const MEASURED_MIN = 8
-/** More sides are parts of larger ones. */
+/** The most sides into which the mesh is divided. Smaller clusters count as parts of larger sides. */
 const SIDES_MAX = 6
 
-/** What a leader has seen of the sides. They change what it wants of its voters only once they have lasted. */
+/**
+ * A leader's observations of the sides of the mesh. A new division affects the choice of voters only after it has been
+ * stable for a while.
+ */
 export type SidesSeen = {
   inForce: readonly Side[]
   latest: readonly Side[]
@@ -43,9 +46,12 @@ export const newSidesSeen = (nowMs: number): SidesSeen => ({
   lookedMs: -Infinity,
 })
 
-/** Candidates measure their round trips about as often. */
+/** The interval at which the sides are recomputed. Candidates measure their round trips about as often. */
 const LOOK_MS = 5_000
-/** A view that replaces another one must last longer than most outages and transfers, which stretch round trips. */
+/**
+ * The time for which a division into sides must be stable before it takes effect. To replace an earlier division, it
+ * must outlast most outages and transfers, which stretch round trips.
+ */
 const LASTING_MS = { first: 5_000, next: 120_000 }
 
 export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: number): void {
@@ -56,7 +62,8 @@ export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: 
     seen.latest = sides
     seen.sinceMs = nowMs
   }
-  // A mesh that has grown this much is another one.
+  // If the number of sites has doubled, the old division is obsolete, and the new division takes effect as quickly as a
+  // first one.
   const isOutgrown = sitesIn(seen.inForce) * 2 <= sitesIn(sides)
   if (nowMs - seen.sinceMs >= (isOutgrown ? LASTING_MS.first : LASTING_MS.next)) seen.inForce = sides
 }
@@ -64,8 +71,9 @@ export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: 
 const sitesIn = (sides: readonly Side[]): number => sides.reduce((sum, side) => sum + side.length, 0)
 
 /**
- * The sides that must not have a majority of the voters, by site. If the mesh breaks, the largest part should go on: so a side with most
- * of the sites has the majority, and all others share the rest. Without such a side each has a minority, and the others outvote it.
+ * Maps each site to its side, for the sides that must not have a majority of the voters. If the mesh breaks, the
+ * largest part should go on: so a side with most of the sites has the majority, and all others share the rest. Without
+ * such a side every side has a minority, so the other sides can outvote it.
  */
 export function minorSides(sides: readonly Side[]): ReadonlyMap<string, string> {
   if (sides.length < 2) return new Map()
@@ -78,7 +86,10 @@ export function minorSides(sides: readonly Side[]): ReadonlyMap<string, string> 
   )
 }
 
-/** The sides of a mesh, the largest first; one side when no links stand out. */
+/**
+ * Divides the sites of a mesh into sides, the largest first. Returns one side when no links are much longer than the
+ * rest.
+ */
 export function sidesOf(peers: readonly Measured[]): Side[] {
   const tree = spanning(linksOf(peers)).toSorted((one, other) => other.rttMs - one.rttMs)
   let cuts = 0
@@ -99,8 +110,8 @@ export function sidesOf(peers: readonly Measured[]): Side[] {
 }
 
 /**
- * The shortest round trip between each two sites that have measured one. A site counts once it is measured with a few others: from the
- * leader alone, all distant sites look as far from each other.
+ * Returns the shortest measured round trip between each pair of sites. A site is included only once it has round trips
+ * to several other sites, because measurements from the leader alone make all distant sites look far from each other.
  */
 function linksOf(peers: readonly Measured[]): Link[] {
   const siteOf = new Map(peers.map(({ peer, site }) => [peer, site]))
@@ -122,7 +133,7 @@ function linksOf(peers: readonly Measured[]): Link[] {
   return all.filter(({ a, b }) => isKnown(a) && isKnown(b))
 }
 
-/** Kruskal's algorithm. */
+/** Returns the minimum spanning tree, by Kruskal's algorithm. */
 function spanning(links: readonly Link[]): Link[] {
   const joined = new Sets()
   return links.toSorted((one, other) => one.rttMs - other.rttMs).filter(({ a, b }) => joined.join(a, b))
@@ -139,7 +150,7 @@ class Sets {
     return root
   }
 
-  /** @returns Whether they were apart. */
+  /** Merges the sets of two names. @returns Whether the names were in different sets. */
   join(a: string, b: string): boolean {
     const [one, other] = [this.find(a), this.find(b)]
     this.#parents.set(one, other)

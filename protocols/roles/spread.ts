@@ -1,16 +1,20 @@
 /**
- * How many places can be chosen with at most so many per side, site and uplink: a maximum flow from sides over sites to uplinks (Edmonds and
- * Karp 1972). The graph is small. Sites may share an uplink, and a site may have several; each site is on one side of the mesh (sides.ts).
+ * Computes how many voters can be chosen under limits per side, site and uplink. A `Place` is the location of one
+ * candidate. The answer is a maximum flow from sides over sites to uplinks (Edmonds and Karp 1972). The graph is small.
+ * Sites may share an uplink, and a site may have several; each site is on one side of the mesh (sides.ts).
  */
 export type Place = { readonly site: string; readonly uplink: string; readonly side?: string }
 export type Caps = {
   readonly site: number
   readonly uplink: number
-  /** Of the sides that have one. */
+  /** The most voters on each side of the mesh. A side that is not listed has no limit. */
   readonly sides?: ReadonlyMap<string, number>
 }
 
-/** How many of `places` fit beside those `taken`; counting stops at `enough`. 0 when those do not fit themselves. */
+/**
+ * Returns how many of the candidates in `places` can be added to `taken` within the caps. Counting stops at `enough`.
+ * Returns 0 if `taken` already exceeds the caps.
+ */
 export function roomFor(
   places: readonly Place[],
   taken: readonly Place[],
@@ -45,17 +49,17 @@ export function fits(places: readonly Place[], caps: Caps): boolean {
   )
 }
 
-/** How many places are too many on their side. */
+/** Returns the total number of voters by which the sides of the mesh exceed their caps. */
 export const excessOf = (places: readonly Place[], caps: Caps): number =>
   [...countOf(places, 'side')].reduce((sum, [side, count]) => sum + Math.max(0, count - capOf(caps, side)), 0)
 
 const capOf = ({ sides }: Caps, side: string): number => sides?.get(side) ?? Infinity
 
-/** The group of a site has no caps, and its leader plans twice a second. */
+/** Returns whether there are no caps. This is a fast path for a site's group, whose leader plans twice a second. */
 const isUnlimited = ({ site, sides, uplink }: Caps): boolean =>
   site === Infinity && uplink === Infinity && sides === undefined
 
-/** Of how many places the fullest site or uplink has its share. */
+/** Returns the largest number of `places` that share one site, or one uplink. */
 export const mostOf = (places: readonly Place[], by: 'site' | 'uplink'): number =>
   Math.max(0, ...countOf(places, by).values())
 
@@ -67,7 +71,7 @@ export function countOf(places: readonly Place[], by: keyof Place): Map<string, 
 
 const END = 'end'
 
-/** A network from '' to END, by what each edge can still take. */
+/** A flow network from the source '' to the sink END, stored as the residual capacity of each edge. */
 class Flow {
   readonly #edges = new Map<string, Map<string, number>>()
 
@@ -80,7 +84,10 @@ class Flow {
     edges.set(to, (edges.get(to) ?? 0) + 1)
   }
 
-  /** One more unit on the shortest path that has room; it may take back a part of earlier ones. */
+  /**
+   * Sends one more unit along the shortest augmenting path, which may reroute earlier units. Returns false if there is
+   * no such path.
+   */
   push(): boolean {
     const before = new Map([['', '']])
     for (const [node] of before) {

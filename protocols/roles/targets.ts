@@ -7,7 +7,10 @@ import { type Caps, countOf, fits, roomFor } from './spread.ts'
 
 export type Kind = 'mesh' | 'site'
 
-/** The largest number of voters, by the first row that is met. etcd recommends five, and at most seven. */
+/**
+ * The most voters of the mesh's group. The first row applies for which there are enough sites and peers. etcd
+ * recommends five voters, and at most seven.
+ */
 const MESH: readonly (readonly [sites: number, peers: number, voters: number])[] = [
   [7, 7, 7],
   [3, 5, 5],
@@ -22,26 +25,32 @@ const SITE: typeof MESH = [
   [1, 1, 1],
 ]
 
-/** Of a site's group, when all its peers may vote. */
+/** Returns the number of voters of a site's group in which all peers may vote. */
 export const siteVoters = (peers: number): number => SITE.find((row) => peers >= row[1])?.[2] ?? 1
 
 export type Target = {
   readonly voters: number
   readonly caps: Caps
-  /** The part of all sites that is on each side of the mesh: its voters should be about as many of all. */
+  /**
+   * The fraction of all sites that is on each side of the mesh. A side should have about the same fraction of the
+   * voters.
+   */
   readonly shares: ReadonlyMap<string, number>
 }
 
 /**
+ * Returns how many voters a group should have, and the limits on their spread.
+ *
  * @param eligible All candidates that may vote, reachable or not: a site that is cut off still counts as a site.
- * @param sides Those that must not have a majority (sides.ts).
+ *
+ * @param sides The sides of the mesh that must not have a majority (sides.ts).
  */
 export function targetOf(kind: Kind, eligible: readonly Sided[], sides: ReadonlySet<string>): Target {
   const sites = countOf(eligible, 'site').size
   const uplinks = countOf(eligible, 'uplink').size
   const rows = kind === 'mesh' ? MESH : SITE
   const sitesOn = countOf([...new Map(eligible.map((each) => [each.site, each])).values()], 'side')
-  // A vote of a single distant site would only be slow.
+  // A side that consists of a single distant site gets no share of the votes, because its vote would only be slow.
   const shares = new Map([...sitesOn].map(([side, count]) => [side, count === 1 ? 0 : count / sites]))
   const most = rows.find((row) => sites >= row[0] && eligible.length >= row[1])?.[2] ?? 1
   // Fewer voters are better than a majority behind one uplink, or on the smaller side. The spread over sites is never given up.
@@ -58,7 +67,10 @@ export function targetOf(kind: Kind, eligible: readonly Sided[], sides: Readonly
   return { voters: 1, caps: { site: Infinity, uplink: Infinity }, shares }
 }
 
-/** What is given up last comes last. */
+/**
+ * Whether to enforce the limits per side and per uplink, as pairs in the order in which they are tried. The limit per
+ * side is relaxed first.
+ */
 const HEEDED = [
   [true, true],
   [false, true],
@@ -76,7 +88,7 @@ function capsOf(kind: Kind, voters: number, sites: number, uplinks: number): Cap
   }
 }
 
-/** With the side of the mesh that its site is on. */
+/** A candidate together with the side of the mesh that its site is on. */
 export type Sided = Candidate & { readonly side?: string }
 export type Scored = Sided & {
   /** The score, with the bonus of a present voter. */
@@ -84,8 +96,9 @@ export type Scored = Sided & {
 }
 
 /**
- * The best voters, as many as the caps allow, at most `target.voters`. Sites with fewer voters come first, then sides that
- * have less than their share, then uplinks with fewer, then the site with the best candidate, then the better candidate.
+ * Chooses the best voters, as many as the caps allow and at most `target.voters`. Each pick prefers sites with fewer
+ * voters, then sides that have less than their share, then uplinks with fewer voters, then the site with the best
+ * candidate, and then the better candidate.
  */
 export function choose(from: readonly Scored[], { voters, caps, shares }: Target): Scored[] {
   const best = new Map<string, number>()

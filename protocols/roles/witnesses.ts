@@ -1,18 +1,21 @@
 /**
- * When a witness may vote in a site's group. Pure.
+ * Decides when a witness may vote in a site's group. Pure.
  *
- * Invariant: a witness is never chosen as the only voter of a site that has a host to vote, and one of another site never as more than
- * the third. So the site's own peers are a majority while its WAN is cut.
+ * Invariant: a witness is never chosen as the only voter of a site that has a host that can vote, and a witness in
+ * another site is only ever the third voter. So the site's own peers are a majority while its WAN is cut.
  */
 import type { Candidate } from './candidate.ts'
 
-/** A site with a witness and a single voter takes its other voters after this time, whatever their history: until then no VM is armed. */
+/**
+ * The time for which a candidate must be reachable to get a vote in a site that has a witness and fewer than three
+ * voters. It is short and ignores earlier outages, because no VM is armed until the site has its voters.
+ */
 export const WITNESS_STABLE_MS = 2_000
 
 export const mayVote = ({ draining, noVote }: Candidate): boolean => !noVote && !draining
 
 /**
- * The same candidates, with `noVote` on the witnesses that are not needed.
+ * Returns the candidates with `noVote` set on the witnesses that are not needed.
  *
  * @param isUsable Whether a candidate votes and may stay, or is ready to vote.
  */
@@ -22,7 +25,7 @@ export function withIdleWitnesses(
 ): readonly Candidate[] {
   if (candidates.every(({ witness }) => witness === undefined)) return candidates
   const own = candidates.filter((each) => mayVote(each) && each.witness !== 'remote')
-  // Beside three peers it stands in for one that is lost, or has just joined.
+  // In a site of three peers, the remote witness stands in for a peer that is lost or has just joined.
   const needsRemote = own.length === 2 || (own.length === 3 && !own.every(isUsable))
   const needsLocal =
     own.length >= 3 ||

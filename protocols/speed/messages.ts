@@ -6,11 +6,14 @@ import { integer, record } from '../shape.ts'
 export const PROTOCOL = '/godwit/speed/1'
 
 const ASK_BYTES_MAX = 256
-/** Of each frame of the answer, whose content means nothing. A link of 1 Mbit/s carries eight in a second. */
+/**
+ * The size of each filler frame of the answer, whose content means nothing. A link of 1 Mbit/s carries eight such
+ * frames a second.
+ */
 export const FILLER_BYTES = 16_000
 
 const ask = record({
-  /** The most that is sent. The asking peer closes the channel when it knows enough. */
+  /** The most bytes of filler to send. The asking peer closes the channel when it has measured enough. */
   bytes: integer(1, SPEED_TEST_BYTES),
 })
 

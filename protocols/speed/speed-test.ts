@@ -13,13 +13,22 @@ type Arrival = { readonly atMs: number; readonly bytes: number }
 
 const FILLER = new Uint8Array(FILLER_BYTES)
 
-/** The first part takes one second on a link of 1 Mbit/s. */
+/** The size of the first part of a speed test, which takes one second on a link of 1 Mbit/s. */
 const FIRST_BYTES = 8 * FILLER_BYTES
-/** Each further part asks for what the link has carried in `aimed`. A part that has lasted `enough` is the last. */
+/**
+ * Each further part of a speed test is sized to take `aimed` ms at the speed measured so far. The test ends after a
+ * part that took at least `enough` ms.
+ */
 const PART_MS = { aimed: 2_000, enough: 900 }
-/** A part is this many times as large as the one before. So there are at most six, and a burst does not mislead the test far. */
+/**
+ * The bounds on the factor by which each part of a test is larger than the part before. The lower bound keeps a test to
+ * six parts, and the upper bound keeps a burst from inflating the next part.
+ */
 const GROWTH = { least: 3, most: 32 }
-/** A new TCP connection of a busy host may stay at a third of the link's rate for longer than the test lasts. So large parts use several. */
+/**
+ * The most parallel channels for one part of a test. Large parts use several, because a new TCP connection of a busy
+ * host may stay at a third of the link's rate for the whole test.
+ */
 const CHANNELS_MAX = 4
 /** The speed is measured over spans of this length. Frames that are less than BURST_MS apart were read at once. */
 const SPAN_MS = 500
@@ -30,7 +39,8 @@ export function serveSpeedTests(transport: Transport): void {
 }
 
 function fill(transport: Transport, channel: Channel): void {
-  // Pacing takes the delays of a busy host for a queue, and needs longer to recover than the test lasts.
+  // Pacing is turned off, because it mistakes the delays of a busy host for a queue and needs longer to recover than
+  // the test lasts.
   channel.stopPacing?.()
   let left: number | undefined
   const send = (): void => {
@@ -52,9 +62,10 @@ function fill(transport: Transport, channel: Channel): void {
 }
 
 /**
- * The filler is asked for in growing parts, because all that was asked for occupies the link, also after the test has closed its channel.
+ * Measures the download speed from a peer. Filler is requested in growing parts, because all requested bytes occupy the
+ * link even after the test has closed its channel.
  *
- * `done` with bytes per second; undefined when the peer is of an older version, or too little has arrived.
+ * `done` gets bytes per second, or undefined if the peer runs an older version or too little has arrived.
  */
 export function testSpeed(
   ports: Ports,
@@ -96,7 +107,8 @@ function receivePart(
         leftBytes -= length
         if (leftBytes <= 0) channel.close()
       })
-      // The channel may have closed while the others were opened, so the deadline does not wait for that event.
+      // The channel may already have closed while the other channels were being opened, so the timeout does not wait
+      // for a close event.
       channel.onClose(orAfter(clock, SPEED_TEST_MS, end, closed))
       channel.send(speedAsk.encode({ bytes: shareBytes }))
     }
@@ -105,8 +117,8 @@ function receivePart(
 }
 
 /**
- * A busy host stops the flow now and then, so the best span of the part counts. The first third of the bytes does not, because TCP starts
- * slowly and a cap allows a burst.
+ * Returns the speed of one part of a test, in bytes per second. The fastest span counts, because a busy host stalls now
+ * and then. The first third of the bytes is ignored, because TCP starts slowly and a cap allows a burst.
  */
 export function speedOf(part: readonly Arrival[]): number | undefined {
   const arrivals = part.slice(Math.floor(part.length / 3))

@@ -7,12 +7,13 @@
  *   chunks {ids}                       ────────▶
  *                                      ◀────────  chunks {data, …}          held chunks of a sample
  *
- * The sample has up to 256 ids of the missing chunks. Ids are hashes, so any of them represent all: a peer that holds 1
- * % of the missing chunks has one of them with a probability of 92 %, with 2 % it is 99.4 %. A complete list would take
- * up to 2 MiB for each peer. An answer may be wrong: chunks are requested and verified as usual.
+ * The sample has up to 256 ids of the missing chunks. Ids are hashes, so any sample is representative: a peer that
+ * holds 1 % of the missing chunks has one of them with a probability of 92 %, with 2 % it is 99.4 %. A complete list
+ * would take up to 2 MiB for each peer. An answer may be wrong: chunks are requested and verified as usual.
  *
  * A request costs the answering peer look-ups in its index, without reading chunks. Their number is bounded for each
- * request (AVAILABILITY_CHUNKS_MAX), and for each peer (AVAILABILITY_CHUNKS_PER_SECOND, migration/availability/allowance.ts).
+ * request (AVAILABILITY_CHUNKS_MAX), and for each peer (AVAILABILITY_CHUNKS_PER_SECOND,
+ * migration/availability/allowance.ts).
  */
 import { codec } from '../codec.ts'
 import { imageId } from '../ids.ts'
@@ -32,7 +33,7 @@ const HASH_BYTES = 32
 const form = oneOf('bits', 'runs')
 const bits = bytes(AVAILABILITY_CHUNKS_MAX / 8)
 const count = integer(0, AVAILABILITY_CHUNKS_MAX)
-/** The stored size of the chunks that one request may name. */
+/** The total stored size of chunks, bounded by the number of chunks that one request may name. */
 const frameBytes = integer(0, AVAILABILITY_CHUNKS_MAX * (CHUNK_BYTES_MAX + CHUNK_FRAME_SLACK))
 
 const ask = tagged({
@@ -57,7 +58,10 @@ const answer = tagged({
     /** The number of chunks of the image, and its size in bytes. */
     total: integer(1, IMAGE_CHUNKS_MAX),
     bytes: integer(1, IMAGE_BYTES_MAX),
-    /** The requested chunks that are not all zeros; how many of them are held, and the size of their content. */
+    /**
+     * `content` is the number of requested chunks that are not all zeros. `held` is how many of those the peer holds,
+     * and `heldBytes` is their uncompressed size.
+     */
     content: count,
     held: count,
     heldBytes: integer(0, AVAILABILITY_CHUNKS_MAX * CHUNK_BYTES_MAX),
@@ -69,7 +73,7 @@ const answer = tagged({
     data: bits,
   }),
   chunks: record({
-    /** One bit for each id, in order. */
+    /** One bit for each requested id, in order, which is set if the peer holds the chunk. */
     data: bytes(AVAILABILITY_SAMPLE_MAX / 8),
     frameBytes,
   }),

@@ -1,7 +1,6 @@
 /**
- * Messages between a downloader and a source for chunks that no peer of the downloader's site holds
- * (decision 13): only the blocks that the downloader lacks are sent. They use the channel of the chunks
- * (messages.ts), for the same image:
+ * Messages between a downloader and a source for chunks that no peer of the downloader's site holds (decision 13): only
+ * the blocks that the downloader lacks are sent. They use the channel of the chunks (messages.ts), for the same image:
  *
  *   downloader                                        source
  *   sketch-of                              ────────▶
@@ -9,7 +8,7 @@
  *   prints-of {indexes} …                  ────────▶
  *                                          ◀────────  prints {indexes, data}           fingerprints of their blocks
  *   blocks-of {batch, indexes, lacking, …} ────────▶
- *                                          ◀────────  delta {batch, at, total, data} … or chunks as they lie
+ *                                          ◀────────  delta {batch, at, total, data} … or chunks as stored
  *
  * A source that cannot do so answers `plain`: the downloader then requests whole chunks.
  *
@@ -35,7 +34,10 @@ const batch = integer(0, 2 ** 32 - 1)
 const DELTA_BYTES_MAX = BATCH_BYTES_MAX + BATCH_BYTES_MAX / 256 + CHUNK_FRAME_SLACK
 
 export const BLOCK_SHAPES = {
-  /** Source → downloader: it supports blocks as well. With `heartbeat` it repeats this message while it works on a request. */
+  /**
+   * Source → downloader: the source supports blocks as well. With `heartbeat`, the source repeats this message while it
+   * works on a request.
+   */
   blocks: record({ heartbeat: optional(boolean) }),
   /**
    * Downloader → source: requests the sketch of the image, by which similar images are found. The source
@@ -46,7 +48,7 @@ export const BLOCK_SHAPES = {
   sketch: record({ data: bytes(1 + SKETCH_FINGERPRINTS_MAX * 6) }),
   /** Downloader → source: requests the fingerprints of the blocks of these chunks. */
   'prints-of': record({ indexes: list(index, PRINTS_CHUNKS_MAX) }),
-  /** Source → downloader: 6 bytes for each block of each chunk, in order. */
+  /** Source → downloader: a fingerprint of 6 bytes for each block of each chunk, in order. */
   prints: record({ indexes: list(index, PRINTS_CHUNKS_MAX), data: bytes(PRINTS_BYTES_MAX) }),
   /**
    * Downloader → source: requests blocks of these chunks. `lacking` has a bit for each block, in whole bytes for each
@@ -70,13 +72,13 @@ export const BLOCK_SHAPES = {
     at: integer(0, DELTA_BYTES_MAX),
     data: bytes(SWARM_PART_BYTES, 1),
   }),
-  /** Source → downloader: request these chunks whole. */
+  /** Source → downloader: these chunks cannot be sent as blocks, so the downloader must request them whole. */
   plain: record({ indexes: list(index, PRINTS_CHUNKS_MAX) }),
 }
 
 type BlockMessage = {
   [K in keyof typeof BLOCK_SHAPES]: { readonly kind: K } & Of<(typeof BLOCK_SHAPES)[K]>
 }[keyof typeof BLOCK_SHAPES]
-/** From a downloader, and from a source. */
+/** The block messages that a downloader sends. `BlockAnswer` has the messages that a source sends. */
 export type BlockRequest = Extract<BlockMessage, { kind: 'sketch-of' | 'prints-of' | 'blocks-of' }>
 export type BlockAnswer = Exclude<BlockMessage, BlockRequest>

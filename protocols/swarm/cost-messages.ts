@@ -34,19 +34,19 @@ const ask = tagged({
 })
 
 const answer = tagged({
-  /** The source does not have the manifest, or has too many such channels. */
+  /** The source does not have the manifest, or has too many channels of this protocol open. */
   unknown: record({}),
   sketch,
   prints,
   plain,
-  /** The fields of `delta`, without its data. */
+  /** The size that the requested blocks would have. It has the fields of the `delta` message, without the data. */
   size: record({
     batch: integer(0, 2 ** 32 - 1),
     withDictionary: boolean,
     frameBytes: integer(0, 2 ** 32),
     total: integer(1, 2 ** 32),
   }),
-  /** Meaningless bytes; `left` more follow. */
+  /** Filler for measuring the link's speed. `left` more bytes follow. */
   sample: record({ left: integer(0, COST_SAMPLE_BYTES_MAX), data: bytes(SWARM_PART_BYTES, 1) }),
 })
 

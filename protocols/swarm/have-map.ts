@@ -19,7 +19,7 @@ export const set = (bits: Uint8Array, at: number): void => {
   bits[at >> 3] = (bits[at >> 3] as number) | (0x80 >> (at & 7))
 }
 
-/** Of absent chunks. */
+/** Returns a section in which no chunk is held. */
 export const emptySection = (from: number, count: number): Section => ({
   from,
   count,
@@ -55,7 +55,7 @@ function pushNumber(out: number[], value: number): void {
 }
 
 /**
- * Bit i of the result: chunk `from + i` is held.
+ * Decodes a section into a bitmap in which bit i is set if chunk `from + i` is held.
  *
  * @throws GodwitError FRAME_INVALID when the data does not fit the count.
  */

@@ -21,9 +21,10 @@
  * first group. Downloaders of the first version name none, and get the manifest as one stream: manifest {total, at,
  * data}; sources of that version always send this stream.
  *
- * A downloader that holds an earlier image of the disk says `changes`. A source that knows this answers with the tree alone, and
- * sends no map. The two find the hashes that differ (leaves-of, leaves, slices-of, slices: migration/swarm/manifest-changes.ts).
- * A second `hello` then names the chunks that are needed, and is answered with `have-more`; or it names none, and gets the map.
+ * A downloader that holds an earlier image of the disk sets `changes`. A source that supports this answers with the
+ * tree alone, and sends no map. The two find the hashes that differ (leaves-of, leaves, slices-of, slices:
+ * migration/swarm/manifest-changes.ts). A second `hello` then names the chunks that are needed, and is answered with
+ * `have-more`; or it names none, and gets the map.
  *
  * A source without the manifest answers `unknown`. It may still hold chunks of the image from other images: the
  * downloader sends the ids of the chunks that it lacks in `list`, and from then on an index on this channel is a
@@ -84,10 +85,11 @@ const FRAME_MAX = CHUNK_BYTES_MAX + CHUNK_FRAME_SLACK
 const shape = tagged({
   ...BLOCK_SHAPES,
   /**
-   * Downloader → source: the first message; sent again to request the manifest later. `gains`: it supports
-   * super-seeding. `blocks`: it supports blocks (block-messages.ts). `group`: it takes the manifest in groups, this one
-   * first. `changes`: it prefers the differences from a manifest that it holds. `need`: it asks about these chunks only.
-   * `purpose`: under which both ends count the channel's bytes (traffic.ts).
+   * Downloader → source: the first message, which is sent again to request the manifest later. `gains` means that the
+   * downloader supports super-seeding, and `blocks` that it supports blocks (block-messages.ts). `group` requests the
+   * manifest in groups, beginning with that group. `changes` asks for the differences from a manifest that the
+   * downloader holds. `need` limits the request to the listed chunks. `purpose` is the category in which both ends
+   * count the channel's bytes (traffic.ts).
    */
   hello: record({
     image: imageId,
@@ -99,7 +101,7 @@ const shape = tagged({
     need: optional(indexes),
     purpose: optional(known('images', 'replicas', 'moves')),
   }),
-  /** Source → downloader: it does not have the manifest; send a `list` of chunks. */
+  /** Source → downloader: the source does not have the manifest, so the downloader should send a `list` of chunks. */
   unknown: record({}),
   /** Source → downloader of the first version: bytes [at, at + data) of the manifest as a stream, in order. */
   manifest: record({
@@ -108,8 +110,8 @@ const shape = tagged({
     data: bytes(SWARM_PART_BYTES, 1),
   }),
   /**
-   * Source → downloader: the size of the image, and the top hashes of its manifest (storage/images/merkle.ts).
-   * `changes`: no group follows until one is requested.
+   * Source → downloader: the size of the image, and the top hashes of its manifest (storage/images/merkle.ts). With
+   * `changes`, no group follows until one is requested.
    */
   tree: record({
     bytes: integer(1, IMAGE_BYTES_MAX),
@@ -117,11 +119,14 @@ const shape = tagged({
     tops: bytes(MANIFEST_GROUPS_MAX * 32, 32),
     changes: optional(boolean),
   }),
-  /** Downloader → source, after a tree with `changes`. */
+  /** Downloader → source: requests the checksums of the parts of a manifest group. It follows a `tree` with `changes`. */
   'leaves-of': record({ group }),
-  /** Source → downloader: 4 bytes for each part of the group (storage/images/changes.ts). */
+  /** Source → downloader: a checksum of 4 bytes for each part of the manifest group (storage/images/changes.ts). */
   leaves: record({ group, sums: bytes(GROUP_PARTS * 4, 4) }),
-  /** Downloader → source: the parts that differ, ascending, and 4 bytes for each of their slices as the downloader has them. */
+  /**
+   * Downloader → source: the parts of the manifest group that differ, in ascending order, with a checksum of 4 bytes
+   * for each of their slices as the downloader has them.
+   */
   'slices-of': record({
     group,
     parts: list(integer(0, GROUP_PARTS - 1), GROUP_PARTS),
@@ -150,9 +155,9 @@ const shape = tagged({
     data: bytes(SWARM_PART_BYTES, 1),
   }),
   /**
-   * Source → downloader: which of the chunks [from, from + count) of `total` it holds (have-map.ts). `gains`: it holds
-   * more, and announces them as they are needed. Downloader → source, after that: which chunks it does not need; with
-   * `elsewhere`, which chunks other sources hold.
+   * Source → downloader: which of the chunks [from, from + count) of `total` the source holds (have-map.ts). `gains`
+   * means that the source holds more chunks, and announces them as they are needed. The downloader then sends this
+   * message too, with the chunks that it does not need or, if `elsewhere` is set, the chunks that other sources hold.
    */
   have: record({
     total: integer(1, IMAGE_CHUNKS_MAX),
@@ -163,15 +168,18 @@ const shape = tagged({
     gains: optional(boolean),
     elsewhere: optional(boolean),
   }),
-  /** Source → downloader: chunks that it has got since; with `gains` also downloader → source. */
+  /**
+   * Source → downloader: the chunks that the source has gained since it sent its map. During super-seeding (`gains`),
+   * the downloader reports its new chunks in the same way.
+   */
   'have-more': record({ indexes }),
   /** Source → downloader: other downloaders of this image, which are sources of it, or will be soon. */
   peers: record({ peers: list(text(64), SOURCES_MAX) }),
   want: record({ indexes }),
-  /** Source → downloader: it does not hold the chunk after all, or found it corrupt. */
+  /** Source → downloader: the source does not hold the requested chunk after all, or found it corrupt. */
   lack: record({ index }),
   cancel: record({ indexes }),
-  /** Either way, before the channel is closed. */
+  /** Either end sends its reason before it closes the channel. */
   bye: record({ why: text(100) }),
 })
 
@@ -192,14 +200,14 @@ export type Piece = {
 
 const PIECE = 0xc1
 const HEAD_BYTES = 13
-/** A chunk of 256 KiB fits into one piece, one of 4 MiB takes five. */
+/** The most data in one piece. A chunk of 256 KiB fits into one piece, and a chunk of 4 MiB takes five. */
 export const PIECE_BYTES_MAX = FRAME_BYTES_MAX - HEAD_BYTES
 
 export function encode(each: Message | Piece): Uint8Array {
   return each.kind === 'piece' ? Buffer.concat([pieceHead(each), each.data]) : message.encode(each)
 }
 
-/** The bytes of a piece before its data. */
+/** Encodes the header that precedes a piece's data. */
 export function pieceHead({ index, at, total }: Omit<Piece, 'kind' | 'data'>): Uint8Array {
   const head = Buffer.allocUnsafe(HEAD_BYTES)
   head[0] = PIECE
@@ -210,7 +218,7 @@ export function pieceHead({ index, at, total }: Omit<Piece, 'kind' | 'data'>): U
 }
 
 /**
- * The data of a piece is a view into `frame`; that of other messages is a copy.
+ * Decodes a message or a piece. The data of a piece is a view into `frame`; the data of other messages is a copy.
  *
  * @throws GodwitError as every codec does, and nothing else, whatever the peer sent.
  */
@@ -236,7 +244,7 @@ export function* parts(data: Uint8Array, partBytes: number): Generator<{ at: num
   for (let at = 0; at < data.length; at += partBytes) yield { at, data: data.subarray(at, at + partBytes) }
 }
 
-/** Splits data that is produced in pieces of any size in the same way. */
+/** Regroups data that is produced in pieces of any size into parts of `partBytes`, with the position of each part. */
 export function* gather(
   pieces: Iterable<Uint8Array>,
   partBytes: number,

@@ -23,11 +23,14 @@ export const compactDigest = codec(
     site: siteId,
     /** The Raft term in which the author leads the site's group. */
     term: integer(0, 2 ** 53 - 1),
-    /** The group has no leader, and this peer speaks for the site: newer than what the leader of that term has published. */
+    /**
+     * Whether the site's group has no leader, so that this peer publishes for the site. Such a digest counts as newer
+     * than any from the leader of the same term.
+     */
     leaderless: optional(boolean),
     /** The next digest follows within about this time, if nothing changes. */
     everyMs: integer(0, DIGEST_MS_MAX),
-    /** No next digest is due: it follows a change. */
+    /** Whether the site has stopped publishing periodically, so that its next digest comes only after a change. */
     quiet: optional(boolean),
     /** The other fields of a digest, as deflated MessagePack. */
     content: bytes(GOSSIP_BYTES_MAX),
@@ -36,7 +39,10 @@ export const compactDigest = codec(
 )
 export type CompactDigest = ReturnType<typeof compactDigest.decode>
 
-/** Texts as MessagePack writes them: the length and the characters. The most frequent ones stand last. */
+/**
+ * The common strings for the compression dictionary, which holds them as MessagePack writes them: the length and the
+ * characters. The most frequent strings come last.
+ */
 const TEXTS =
   'failed moving paused starting stopping fetching unknown stopped growthBytes fullMs daily diskTrend loss alerts ' +
   'versions peers peersAlive cpus memoryMiB memoryCommittedMiB vmsTotal vmsRunning ' +
@@ -64,7 +70,7 @@ export function pack({ author, ...digest }: Digest, everyMs: number, quiet = fal
   })
 }
 
-/** @throws GodwitError FRAME_INVALID */
+/** Decompresses a compact digest into a full digest. @throws GodwitError FRAME_INVALID */
 export function unpack(compact: CompactDigest, author: PeerId): Digest {
   const { life, sequence, site, term, wallMs } = compact
   return { author, life, sequence, wallMs, site, term, ...content.decode(inflate(compact.content, author)) }

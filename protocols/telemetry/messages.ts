@@ -3,8 +3,8 @@
  * Delivery is best effort, and the newest message counts. It is never replicated through Raft, so it may be out of
  * date.
  *
- * Peers of all versions read the same frames, so a reader skips what it does not know: a VM that it cannot read hides
- * no other.
+ * Peers of all versions read the same frames, so a reader skips what it does not know: if it cannot read one VM, it
+ * still reads the other VMs.
  */
 import { codec } from '../codec.ts'
 import { name, peerId, siteId, vmId } from '../ids.ts'
@@ -51,7 +51,7 @@ import { fleetReport } from '../fleets.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
-/** Of compact-digest.ts. */
+/** Returns the topic for compressed digests (compact-digest.ts). */
 export const compactTopic = (mesh: string): string => `/godwit/${mesh}/sites/2`
 
 const counter = integer(0, 2 ** 53 - 1)
@@ -64,7 +64,7 @@ const pressure = record({ some: share, full: optional(share) })
 
 const deviceFault = record({ device: text(63), why: clipped(DEVICE_TEXT_MAX) })
 
-/** What guests can have on a host. Absent in the messages of versions that know machine layout 1 alone. */
+/** The hardware and features that a host can offer to guests. Releases that know only machine layout 1 omit it. */
 const abilities = record({
   machines: list(integer(1, 255), 16),
   uefi: boolean,
@@ -73,19 +73,28 @@ const abilities = record({
   /** The CPU levels that guests can have, the highest last. Absent in versions without machine layout 3. */
   cpuLevels: optional(looseList(text(32), 16)),
   bridges: looseList(text(15), HOST_BRIDGES_MAX),
-  /** Those of them that keep VLANs apart. */
+  /** The host's bridges that filter by VLAN. */
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
-  /** Its named devices that no guest can have now. */
+  /** The host's named devices that cannot currently be given to a guest. */
   deviceFaults: optional(looseList(deviceFault, HOST_DEVICES_MAX)),
-  /** Of the host, as `uname -m` prints it. Absent in versions without rules of placement. */
+  /** The host's architecture, as `uname -m` prints it. Releases without placement rules omit it. */
   arch: optional(text(16)),
-  /** Architectures of guests, `arm64-uefi`, `secure-boot` and `tpm`. Absent in versions that have only `x86-64`. */
+  /**
+   * The guest architectures that the host supports, and which of `arm64-uefi`, `secure-boot` and `tpm` it has. Releases
+   * that support only `x86-64` omit it.
+   */
   hardware: optional(looseList(text(32), 16)),
-  /** `lacks`: `root`, or packages. `lans`: its IPv4 addresses with their prefixes. Absent in versions without networks. */
+  /**
+   * The host's support for networks. `lacks` lists missing prerequisites: `root`, or names of packages. `lans` lists
+   * the host's IPv4 addresses with their prefixes. Releases without networks omit it.
+   */
   networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
-  /** Its drivers besides QEMU. `lacks`: why one can start nothing now. */
+  /** The host's drivers other than QEMU. `lacks` is the reason why a driver cannot currently start guests. */
   runtimes: optional(looseList(record({ name: text(32), lacks: optional(text(800)) }), 32)),
-  /** `bytes`: its capacity, which is a part of the host's. `fault`: why it takes no disks now. */
+  /**
+   * The host's storage pools. `bytes` is a pool's capacity, which is included in the host's capacity. `fault` is the
+   * reason why the pool currently accepts no disks.
+   */
   pools: optional(
     looseList(record({ name: text(32), bytes: counter, fault: optional(clipped(200)) }), 2 * HOST_POOLS_MAX),
   ),
@@ -93,17 +102,23 @@ const abilities = record({
   sharedPools: optional(
     looseList(record({ name: text(32), with: text(32), fault: optional(clipped(200)) }), HOST_POOLS_MAX),
   ),
-  /** The names of its folders that containers may mount. */
+  /** The names of the host's folders that containers may mount. */
   folders: optional(looseList(text(32), HOST_FOLDERS_MAX)),
 })
 
-/** The first of a host's routers that fails. */
+/** The first failing router of a host, with its network and the reason. */
 const routerFault = record({ network: text(64), why: text(400) })
 
-/** The path of a host's folder of disks, while that is not the one that it had. */
+/**
+ * The path of a host's disks folder, reported while the folder at that path is not the folder that the host used
+ * before.
+ */
 const unknownDisksFolder = clipped(400)
 
-/** The first of a host's pools that is away, or else full. `stops`: its VMs by name, and the store. `link` gives up one that is away. */
+/**
+ * A host's first pool that is missing, or else its first full pool. `stops` names the affected VMs, and the chunk store
+ * if it is affected. `link` is the file that an operator deletes to give up a missing pool.
+ */
 const poolFault = record({
   pool: text(32),
   path: clipped(400),
@@ -112,10 +127,16 @@ const poolFault = record({
   link: clipped(400),
 })
 
-/** The first of a host's pools that lies on the file system of the pool `with`, until an operator makes the file `mark`. */
+/**
+ * A host's first pool that seems not to be mounted, because it lies on the file system of the pool `with`. It is
+ * reported until an operator creates the file `mark`.
+ */
 const unmountedPool = record({ pool: text(32), path: clipped(400), with: text(32), mark: clipped(400) })
 
-/** What needs chunks that the host's disk has damaged. `point`: the name of a snapshot, or else the id. `others`: images and the like. */
+/**
+ * The VMs and recovery points that need chunks which are damaged on the host's disk. `point` is a snapshot's name, or
+ * else the recovery point's id. `others` lists images and other users of those chunks.
+ */
 const damage = record({
   vms: looseList(name, DAMAGE_NAMES_MAX),
   vmsTotal: counter,
@@ -124,7 +145,10 @@ const damage = record({
   others: looseList(clipped(160), DAMAGE_NAMES_MAX),
 })
 
-/** One of a host's `hostChecks`, with the first line of its output. `unknown`: the program could not tell. */
+/**
+ * A failing check from a host's `hostChecks`, with the first line of its output. The state `unknown` means that the
+ * check program could not determine a result.
+ */
 const failedCheck = record({
   name: text(32),
   state: known('warning', 'critical', 'unknown'),
@@ -138,14 +162,14 @@ const bug = record({ kind: known('crash', 'repeated'), why: clipped(200), atMs: 
 /** Measurements of a host. */
 const measured = {
   cpus: integer(0, 65_536),
-  /** The busy part of all CPUs since the previous sample. */
+  /** The fraction of the time for which all CPUs together were busy since the previous sample. */
   cpuLoad: share,
   loadAverage: list(number(0, 1_000_000), 3),
   memoryTotalBytes: counter,
   memoryUsedBytes: counter,
   diskTotalBytes: counter,
   diskFreeBytes: counter,
-  /** Since the machine booted, over all external interfaces. */
+  /** The bytes received and sent over all external interfaces since the machine booted. */
   receivedBytes: counter,
   sentBytes: counter,
   cpuPressure: optional(pressure),
@@ -157,12 +181,12 @@ const measured = {
 }
 const hostSample = record(measured)
 
-/** What is exchanged with another site. Absent in the first release. */
+/** The traffic and link quality to each other site. The first release omits it. */
 const links = looseList(
   record({
     site: siteId,
     rttMs: optional(number(0, 1_000_000)),
-    /** The lost part of the packets that the author's side sends. */
+    /** The fraction of the packets from the author's side that are lost. */
     loss: optional(share),
     sentBytesPerS: counter,
     receivedBytesPerS: counter,
@@ -171,13 +195,16 @@ const links = looseList(
   }),
   SITE_LINKS_MAX,
 )
-/** Of the file system with the data folder, from the host's history. */
+/** The usage trend of the file system that holds the data folder, computed from the host's history. */
 const diskTrend = record({
-  /** Thousandths in use on each of the last days before today, the newest last. */
+  /** The used space in thousandths on each of the last days before today, oldest first. */
   daily: looseList(integer(0, 1_000), TREND_DAYS),
-  /** Growth a day, while it is known. */
+  /** The growth of the used space per day, if it is known. */
   growthBytes: optional(number(-(2 ** 53), 2 ** 53)),
-  /** When it is full, by the host's wall clock; absent unless that is soon. */
+  /**
+   * The time at which the file system is predicted to be full, by the host's wall clock. It is set only if that is
+   * soon.
+   */
   fullMs: optional(counter),
 })
 
@@ -195,21 +222,21 @@ const VM_STATES = [
 ] as const
 const vmState = known('unknown', ...VM_STATES)
 
-/** What is unusual about a VM. */
+/** The fields that flag unusual conditions of a VM. */
 const vmMarks = {
-  /** A step of its host takes much longer than it should. */
+  /** Whether an operation of the host on this VM is taking much longer than it should. */
   slow: optional(boolean),
-  /** Its host does not find the disks that it had. `hasPoint`: the host holds a recovery point. */
+  /** Set if the VM's disks are missing from its host. `hasPoint` says whether the host holds a recovery point of the VM. */
   lacksDisks: optional(record({ hasPoint: boolean })),
-  /** Its QEMU runs as root. */
+  /** Whether the VM's QEMU process runs as root. */
   asRoot: optional(boolean),
-  /** Its guest runs without this device. */
+  /** A device that the VM should have, but without which its guest is running. */
   deviceFault: optional(deviceFault),
-  /** The size of its guest, while another one waits for the next start. */
+  /** The CPUs and memory of the running guest, while a different size waits for the next start. */
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
-  /** The time of its newest recovery point that another peer holds, by its host's clock. ISO 8601. */
+  /** The time of the VM's newest recovery point that another peer holds, in ISO 8601 by the clock of the VM's host. */
   safeAt: optional(text(32)),
-  /** Its scheduled backups fail, or the last drill of one has. */
+  /** Set if the VM's scheduled backups are failing, or the last restore drill of a backup has failed. */
   backupFault: optional(
     record({
       kind: known('backup', 'drill'),
@@ -218,13 +245,13 @@ const vmMarks = {
       via: optional(clipped(128)),
     }),
   ),
-  /** A replica is late, or no points are made. */
+  /** Set if a replica of the VM is late, or no recovery points are being made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
-  /** It was taken from a lost host a short time ago. Times in ISO 8601. */
+  /** Set if the VM was recently taken over from a lost host. The times are in ISO 8601. */
   takeover: optional(
     record({ from: text(128, 0), how: known(...TAKEOVER_KINDS), at: text(32), stateAt: text(32) }),
   ),
-  /** Its synchronous copy, the host of that, and why it is not armed. */
+  /** The state of the VM's synchronous copy, the host that holds the copy, and the reason why the VM is not armed. */
   copy: optional(
     record({
       state: known(...COPY_STATES),
@@ -234,7 +261,7 @@ const vmMarks = {
       since: optional(text(32)),
     }),
   ),
-  /** What its checks and its watchdog say, and how often it was restarted for that. */
+  /** The result of the VM's health checks and watchdog, and the number of restarts that they have caused. */
   health: optional(
     record({
       state: known(...HEALTH_STATES),
@@ -274,7 +301,10 @@ export const sample = codec(
     site: siteId,
     version: clipped(64),
     driver: clipped(16),
-    /** Its guests are emulated, or cannot run, although no operator has configured that. */
+    /**
+     * Whether the host lacks KVM although no operator has configured emulation. Its guests are then emulated, or cannot
+     * run.
+     */
     lacksKvm: optional(boolean),
     routerFault: optional(routerFault),
     unknownDisksFolder: optional(unknownDisksFolder),
@@ -286,14 +316,17 @@ export const sample = codec(
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
-    /** What it has exchanged with other sites in a month (counted from January 1970), in the order of PURPOSES; and its usual rate. */
+    /**
+     * The bytes that the host has exchanged with other sites in one month, in the order of PURPOSES, and its usual
+     * rate. `month` counts from January 1970.
+     */
     traffic: optional(
       record({ month: counter, bytes: looseList(counter, PURPOSES_MAX), bytesPerHour: optional(counter) }),
     ),
-    /** It can send alerts, so it may be the one that does for its site. */
+    /** Whether the peer can send alerts, and so may be chosen to send the alerts of its site. */
     alerts: optional(boolean),
     vmsTotal: integer(0, 65_536),
-    /** Absent in the first release. */
+    /** The number of running VMs. The first release omits it. */
     vmsRunning: optional(integer(0, 65_536)),
     vms: looseList(sampledVm, SAMPLE_VMS_MAX),
     /** Summaries of jobs as JSON, in the form of node/rpc/views.ts; the newest first. */
@@ -313,7 +346,7 @@ const digestedVm = record({
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,
-  /** Why it is not as it is wanted, and the move for which it is down. */
+  /** The reason why the VM is not in its wanted state. `job` is the move because of which the VM is down. */
   why: optional(clipped(200)),
   job: optional(clipped(26)),
   deleting: optional(boolean),
@@ -322,11 +355,11 @@ const digestedVm = record({
   memoryMiB: counter,
 })
 
-/** A peer of the site. What its sample says is absent while there is none. */
+/** A peer of the site. The fields that come from the peer's sample are absent while there is no sample. */
 const digestedHost = record({
   id: peerId,
   driver: clipped(16),
-  /** What it has for VMs. */
+  /** The CPUs and memory that the host offers to VMs. */
   cpus: integer(0, 65_536),
   memoryMiB: counter,
   vms: integer(0, 65_536),
@@ -351,11 +384,11 @@ const digestContent = {
   versions: optional(looseList(clipped(64), DIGEST_VERSIONS_MAX)),
   peers: integer(0, 65_536),
   peersAlive: integer(0, 65_536),
-  /** The steps that its leader advises (node/placement/policy/advice.ts). */
+  /** The placement steps that the site's leader recommends (node/placement/policy/advice.ts). */
   recommended: optional(
     record({ steps: counter, first: clipped(512), accept: clipped(64), held: clipped(128) }),
   ),
-  /** One of its peers sends alerts. */
+  /** Whether a peer of the site sends alerts. */
   alerts: optional(boolean),
   cpus: integer(0, 2 ** 32),
   memoryMiB: counter,
@@ -363,20 +396,20 @@ const digestContent = {
   vmsTotal: integer(0, 2 ** 32),
   vmsRunning: integer(0, 2 ** 32),
   links: optional(links),
-  /** The first of them by id. */
+  /** The site's VMs in order of their ids, cut off at the limit. */
   vms: looseList(digestedVm, DIGEST_VMS_MAX),
-  /** Absent in the first release. */
+  /** The peers of the site. The first release omits them. */
   hosts: optional(looseList(digestedHost, SITE_PEERS_MAX)),
   /** The feature level that the site can follow. Absent below FLEETS. */
   level: optional(integer(0, 2 ** 16)),
   /** Voters that do not answer, while the site has no leader. */
   missing: optional(looseList(peerId, VOTERS_MAX)),
   fleets: optional(looseList(fleetReport, FLEETS_MAX)),
-  /** The fleets with VMs that are to run and do not, and how many those are. */
+  /** The fleets that have VMs which should run but do not, each with the number of such VMs. */
   fleetsDown: optional(looseList(record({ name, vms: counter }), FLEETS_MAX)),
 }
 
-/** Of compact-digest.ts. */
+/** The codec of the part of a digest that compact-digest.ts compresses. */
 export const content = codec('digest content', record(digestContent), GOSSIP_BYTES_MAX)
 
 export const digest = codec(

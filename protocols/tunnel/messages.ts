@@ -1,5 +1,6 @@
 /**
- * Two hosts agree on their WireGuard tunnel. The connection proves whose key it is, so no log has keys.
+ * Two hosts agree on their WireGuard tunnel. The authenticated connection proves which host owns a WireGuard key, so no
+ * Raft log stores these keys.
  *
  *   offer ─▶ ◀─ answer    both set up the paths that are better than the one that works
  *   knock ─▶              the asker has sent its handshake, which opened its NAT: now the other sends one
@@ -12,7 +13,7 @@ import { boolean, bytes, integer, matching, type Of, oneOf, optional, record, ta
 export const PROTOCOL = '/godwit/tunnel/1'
 export const PACKETS = '/godwit/packets/1'
 
-/** The best first. */
+/** The paths that a tunnel can take, in order of preference. */
 export const PATHS = ['direct', 'relayed', 'mesh'] as const
 export type TunnelPath = (typeof PATHS)[number]
 
@@ -30,9 +31,9 @@ const terms = {
   port: portNumber,
   /** Whether the tunnel carries packets of guests; otherwise one host only relays for the other. */
   carries: boolean,
-  /** The path that works, and is left as it is. */
+  /** The path that already works, which this negotiation leaves unchanged. */
   path: optional(oneOf(...PATHS)),
-  /** A host with which the sender has a direct tunnel, and where that host sees the sender. */
+  /** A host with which the sender has a direct tunnel. `seen` is the sender's endpoint as that host sees it. */
   relay: optional(peerId),
   seen,
 }
@@ -40,11 +41,11 @@ const answer = record(terms)
 export type Terms = Of<typeof answer>
 
 const ask = tagged({
-  /** `round` picks the address to try. `needsRelay`: the receiver is asked to relay for the sender. */
+  /** Proposes a tunnel. `round` picks the address to try, and `needsRelay` asks the receiver to relay for the sender. */
   offer: record({ ...terms, round: counter, needsRelay: boolean }),
   /** From which address and port do the sender's packets arrive? */
   where: record({}),
-  /** The sender has no more use for the tunnel. `hasLeft`: it has no network any more. */
+  /** The sender no longer needs the tunnel. `hasLeft` means that the sender is no longer on any network. */
   close: record({ hasLeft: boolean }),
 })
 export type TunnelAsk = Of<typeof ask>
@@ -52,7 +53,7 @@ export type Offer = Extract<TunnelAsk, { kind: 'offer' }>
 
 const frame = tagged({
   knock: record({}),
-  /** A WireGuard packet. `sent`: the bytes of all packets so far. */
+  /** A WireGuard packet. `sent` is the total size of all packets sent so far. */
   packet: record({ sent: counter, data: bytes(PACKET_BYTES_MAX, 1) }),
   /** Repeats `sent` of a packet, so that its sender can bound what is in flight. */
   ack: record({ sent: counter }),

@@ -9,17 +9,20 @@ import type { WebSettings } from './host-settings.ts'
 import { SettingError } from './proxies.ts'
 
 const PEM = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
-/** OpenSSL finds a certificate in a folder by such a name. */
+/** The pattern of the hashed file names under which OpenSSL looks up certificates in a folder. */
 const HASHED = /^[0-9a-f]{8}\.\d+$/
 
 let trusted: string | undefined
 
-/** Call it before a TLS connection. Node reads the store of the system once. @throws SettingError */
+/**
+ * Makes the host's CA certificates the default for TLS. Call it before each TLS connection. Node reads the system's
+ * store only once. @throws SettingError
+ */
 export function trustHostCertificates(settings: WebSettings): void {
   const named = namedCertificates(settings)
   if (named.join() === trusted) return
   const system = getCACertificates('system')
-  // A container may have no store.
+  // A container may have no system certificate store, so Node's bundled certificates are the fallback.
   const usual = system.length > 0 ? system : getCACertificates('bundled')
   setDefaultCACertificates([...new Set([...usual, ...getCACertificates('extra'), ...named])])
   trusted = named.join()

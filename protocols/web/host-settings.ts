@@ -15,16 +15,20 @@ const NAMES = [
   'SSL_CERT_DIR',
 ]
 
-/** Read for each request, so a change of the file needs no restart. */
+/**
+ * Returns the host's proxy and CA variables. They are read for each request, so a change of /etc/environment needs no
+ * restart.
+ */
 export function webSettings(env: WebSettings = process.env, file = '/etc/environment'): WebSettings {
   const own = NAMES.flatMap((name) => (env[name] === undefined ? [] : [[name, env[name]] as const]))
-  // Systemd sets INVOCATION_ID. A variable of the service counts for both spellings, also if it is empty.
+  // INVOCATION_ID shows that systemd runs this process. A variable in the service's environment, even an empty one,
+  // overrides both its upper-case and lower-case form in the file.
   const isSet = (name: string): boolean => own.some(([each]) => each.toLowerCase() === name.toLowerCase())
   const written = env['INVOCATION_ID'] === undefined ? [] : variablesIn(file)
   return Object.fromEntries([...written.filter(([name]) => NAMES.includes(name) && !isSet(name)), ...own])
 }
 
-/** As pam_env reads them: `NAME=value`, optionally with `export` and quotes. */
+/** Parses a file of variables as pam_env does: `NAME=value`, optionally with `export` and quotes. */
 function variablesIn(file: string): (readonly [name: string, value: string])[] {
   let text: string
   try {

@@ -1,6 +1,7 @@
 /**
- * Chooses the proxy for a URL by curl's rules. Node's own differ: it knows neither `all_proxy` nor SOCKS, takes no proxy without a
- * scheme, and matches neither subdomains nor ranges in `no_proxy`. Unlike curl, this reads `HTTP_PROXY` in upper case, too.
+ * Chooses the proxy for a URL by curl's rules. Node's own rules differ: Node knows neither `all_proxy` nor SOCKS, takes
+ * no proxy without a scheme, and matches neither subdomains nor ranges in `no_proxy`. Unlike curl, this reads
+ * `HTTP_PROXY` in upper case, too.
  */
 import { BlockList, isIP } from 'node:net'
 import type { WebSettings } from './host-settings.ts'
@@ -8,21 +9,24 @@ import type { WebSettings } from './host-settings.ts'
 const SCHEMES = ['http', 'https', 'socks4', 'socks4a', 'socks5', 'socks5h'] as const
 
 export type Proxy = {
-  /** The variable that names it. */
+  /** The environment variable that configures this proxy. */
   readonly variable: string
   readonly scheme: (typeof SCHEMES)[number]
-  /** As in a URL: an IPv6 address has brackets. */
+  /** The proxy's host as it is written in a URL, so an IPv6 address has brackets. */
   readonly hostname: string
   readonly port: number
-  /** Empty without a login. */
+  /** The user name for the proxy, or an empty string if there is no login. */
   readonly user: string
   readonly password: string
 }
 
-/** A variable of the host is wrong. The message never has its value, which may hold a password. */
+/**
+ * The error for an invalid proxy or CA variable of the host. The message never includes a proxy variable's value, which
+ * may hold a password.
+ */
 export class SettingError extends Error {}
 
-/** Undefined: connect directly. @throws SettingError */
+/** Returns the proxy for a URL, or undefined to connect directly. @throws SettingError */
 export function proxyFor(url: URL, settings: WebSettings): Proxy | undefined {
   const find = (...names: string[]): string | undefined =>
     names.flatMap((name) => [name, name.toUpperCase()]).find((name) => (settings[name] ?? '').trim() !== '')
@@ -36,17 +40,20 @@ export function proxyFor(url: URL, settings: WebSettings): Proxy | undefined {
 export const describeProxy = ({ hostname, port, variable }: Proxy): string =>
   `the proxy ${hostname}:${port} (${variable})`
 
-/** A name or an address as sockets take it. */
+/** Returns a host name or address in the form that sockets take, without the brackets of an IPv6 address. */
 export const bareHost = ({ hostname }: { readonly hostname: string }): string =>
   hostname.replace(/^\[|\]$/g, '')
 
-/** A % that begins no escape stands for itself, as curl has it. */
+/** Decodes percent escapes. As in curl, a % that begins no escape stands for itself. */
 export const unescaped = (text: string): string =>
   text.replaceAll(/(%[0-9a-f]{2})+/gi, (escapes) =>
     Buffer.from(escapes.replaceAll('%', ''), 'hex').toString(),
   )
 
-/** `*`, a domain with all its subdomains, an address, or a range. Each may have a port. */
+/**
+ * Returns whether a URL matches one entry of `no_proxy`. An entry is `*`, a domain with all its subdomains, an address
+ * or a range, and may have a port.
+ */
 function matches(exception: string, url: URL): boolean {
   if (exception === '*') return true
   const [, hostname = exception, port] = /^(\[.*\]|[^:]*):(\d+)$/.exec(exception) ?? []
@@ -69,7 +76,7 @@ function isInRange(address: string, range: string): boolean {
 function parseProxy(variable: string, text: string): Proxy {
   const [, written = 'http', rest = text] = /^([a-z0-9]+):\/\/(.*)$/is.exec(text) ?? []
   const scheme = SCHEMES.find((each) => each === written.toLowerCase())
-  // Under a scheme that it does not know, URL keeps the ports 80 and 443.
+  // The made-up scheme keeps `URL` from dropping 80 and 443 as default ports.
   const url = URL.parse(`proxy://${rest}`)
   if (
     scheme === undefined ||

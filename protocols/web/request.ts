@@ -12,27 +12,34 @@ import { bareHost, describeProxy, type Proxy, proxyFor, SettingError } from './p
 export type WebRequest = {
   readonly settings: WebSettings
   readonly headers: Readonly<Record<string, string>>
-  /** Without it, a POST if there is a body, else a GET. */
+  /** The HTTP method. The default is POST if there is a body, and GET otherwise. */
   readonly method?: string
   readonly body?: AsyncIterable<Uint8Array> | Uint8Array | string
-  /** For many requests to one server. The caller repeats one that meets a connection which the server has just closed. */
+  /**
+   * Whether to keep the connection alive, for many requests to one server. The caller must retry a request that fails
+   * because the server has just closed the connection.
+   */
   readonly keepsConnection?: boolean
   /** Aborts the request and the rest of the answer. */
   readonly signal: AbortSignal
-  /** For a connection without a proxy. */
+  /** A custom DNS lookup, which is used only for connections without a proxy. */
   readonly lookup?: LookupFunction
 }
 
-/** Node does not close a connection to a proxy that never answers, also after an abort. */
+/**
+ * The timeout for opening a tunnel through a proxy. Without it, Node never closes a connection to a silent proxy, even
+ * after an abort.
+ */
 const TUNNEL_MS = 30_000
 
 /** The agents of `keepsConnection`, by scheme and proxy. An idle connection keeps no process alive. */
 const keeping = new Map<string, Agent>()
 
 /**
- * Follows no redirect.
+ * Sends a request and returns the response, without following redirects.
  *
- * @throws SettingError, or an error of the network. Its message names the proxy, and never a password or the path of the URL.
+ * @throws SettingError, or an error of the network. Its message names the proxy, and never a password or the path of
+ * the URL.
  */
 export async function request(url: URL, terms: WebRequest): Promise<IncomingMessage> {
   const { settings, signal } = terms
@@ -88,7 +95,7 @@ async function pathTo(url: URL, terms: WebRequest, proxy: Proxy | undefined): Pr
   return { defaultPort, createConnection: () => (isTls ? connectTls({ socket, host, ...name }) : socket) }
 }
 
-/** With socks4a and socks5h the proxy resolves the name. */
+/** Connects to a server through a SOCKS proxy. With socks4a and socks5h, the proxy resolves the server's name. */
 async function socksTunnel(proxy: Proxy, name: string, port: number): Promise<Socket> {
   const { SocksClient } = await import('socks')
   const type = proxy.scheme.startsWith('socks4') ? 4 : 5
@@ -102,7 +109,10 @@ async function socksTunnel(proxy: Proxy, name: string, port: number): Promise<So
   return socket
 }
 
-/** A request ignores its signal while it waits for a tunnel. */
+/**
+ * Waits for `work`, but rejects as soon as the signal aborts. A request itself ignores its signal while it waits for a
+ * proxy tunnel.
+ */
 function untilAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason)
@@ -114,11 +124,14 @@ function untilAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
 
 type NetworkError = Error & { readonly code?: unknown; readonly statusCode?: number }
 
-/** The error for a name whose addresses all fail has no message of its own. */
+/**
+ * Unwraps the first error of an AggregateError. Node throws that error, which has no message, when all addresses of a
+ * name fail.
+ */
 const withReason = (error: unknown): NetworkError =>
   error instanceof AggregateError ? (error.errors[0] as Error) : (error as Error)
 
-/** A new error, because those of the libraries carry the login. */
+/** Returns an error that names the proxy. It replaces the libraries' errors, which contain the proxy's credentials. */
 function proxyError(proxy: Proxy, { code, message, statusCode }: NetworkError): Error {
   const name = describeProxy(proxy)
   if (statusCode === 407 || /authentication/i.test(message))
@@ -127,7 +140,7 @@ function proxyError(proxy: Proxy, { code, message, statusCode }: NetworkError): 
   return Object.assign(new Error(`through ${name}: ${message.replaceAll(/\/\/\S*@/g, '//')}`), { code })
 }
 
-/** What an operator can do about an error of TLS, by its code or message. */
+/** Advice for the operator about TLS errors, matched by the error's code or message. */
 const ADVICE: readonly [words: RegExp, advice: () => string][] = [
   [/wrong version number|packet length too long/, () => 'the server does not speak TLS on that port'],
   [
@@ -144,7 +157,7 @@ const ADVICE: readonly [words: RegExp, advice: () => string][] = [
 export function describeError(error: unknown): string {
   const { code, message } = error as NetworkError
   const advice = ADVICE.find(([words]) => words.test(`${String(code)} ${message}`))?.[1]()
-  // Node's own advice is about its flags.
+  // Node's own advice is removed, because it refers to Node's command-line flags.
   const text = message
     .replace(/; if the root CA.*/, '')
     .replace(/.*:SSL routines:\w*:([^:]+):.*/s, 'TLS: $1')
