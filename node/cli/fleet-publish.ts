@@ -17,17 +17,20 @@ import { isOfHosts } from '../features/fleets/rules/host-terms.ts'
 
 export type ReadFleet = Published & {
   readonly base: Answer<'fleet.base'>
-  /** Of the stable revision and the candidate, in that order. */
+  /** The files of the stable revision and of the candidate, in that order. */
   readonly files: readonly RevisionFile[]
 }
 
-/** Without --timeout: an image of 10 GiB at 1 Mbit/s. */
+/** The default timeout for copying a revision's images, enough for 10 GiB at 1 Mbit/s. */
 const COPY_MS = 24 * 3_600_000
 const PROGRESS_MS = 5_000
-/** This clock may be behind that of the last signer. The bound keeps a forged time from blocking all later revisions of hosts. */
+/**
+ * How far a revision's time may be set ahead of this machine's clock, which may be behind the last signer's. The bound
+ * keeps a forged time from blocking all later revisions of hosts.
+ */
 const CLOCK_BEHIND_MS_MAX = 86_400_000
 
-/** Also of a fleet that does not exist. */
+/** Reads a fleet's stable and candidate revisions. It also succeeds for a fleet that does not exist. */
 export async function readFleet(session: Session, name: string): Promise<ReadFleet> {
   const base = await session.get('fleet.base', { name })
   const stable = base.stable === 0 ? undefined : await fetchRevision(session, name, base.stable)
@@ -50,7 +53,10 @@ export async function fetchRevision(session: Session, name: string, number: numb
   })
 }
 
-/** Whether the command has a key, and neither that nor a signer of this machine's configuration has signed the file. Any peer may have made it then. */
+/**
+ * Returns whether the command has a signing key, but neither that key nor a signer in this machine's configuration has
+ * signed the revision. Any peer could have made such a revision.
+ */
 export async function isUnvouched(session: Session, { revision, signature }: RevisionFile): Promise<boolean> {
   const [own] = (await signed(session, 'revision', { mesh: revision.mesh }))?.split(':') ?? []
   if (own === undefined || whyUnsigned([own], 'revision', revision, signature) === undefined) return false
@@ -58,7 +64,10 @@ export async function isUnvouched(session: Session, { revision, signature }: Rev
   return whyUnsigned(others, 'revision', revision, signature) !== undefined
 }
 
-/** @throws GodwitError FLEET_CHANGED if the fleet has other revisions than those that were read. */
+/**
+ * Signs, uploads and publishes `draft` as the fleet's next revision.
+ * @throws GodwitError FLEET_CHANGED if the fleet's revisions have changed since they were read.
+ */
 export async function publishRevision(session: Session, fleet: ReadFleet, draft: Draft): Promise<Revision> {
   const { io } = session
   const planned = planRevision(await withVouchedPrunes(session, fleet), draft)

@@ -38,7 +38,7 @@ export async function rollBack(session: Session): Promise<number> {
   return exit
 }
 
-/** The new number; undefined if the operator says no. */
+/** Publishes revision `restores` again. Returns the new revision's number, or undefined if the operator declines. */
 async function restore(session: Session, name: string, restores: number): Promise<number | undefined> {
   const [fleet, file] = [await readFleet(session, name), await fetchRevision(session, name, restores)]
   if (await isUnvouched(session, file))
@@ -66,7 +66,10 @@ async function restore(session: Session, name: string, restores: number): Promis
   return planned.number
 }
 
-/** False if the command has to publish the revision: to sign it, to show the progress of a long copy, or because the peer is older. */
+/**
+ * Asks the peer to publish the rollback. Returns false if the CLI must publish it instead: to sign it, to show the
+ * progress of a long copy, or because the peer is too old.
+ */
 async function publishAtPeer(session: Session, order: object): Promise<boolean> {
   if (keyFileOf(session) !== undefined) return false
   try {

@@ -1,7 +1,7 @@
 /** The lists of commands in help, grouped by task. A test checks that each command of a grouped list has one group. */
 import type { Command as Parser } from 'commander'
 
-/** They come first. */
+/** The everyday commands, which the help lists first. */
 export const DAILY: readonly (readonly [command: string, does: string])[] = [
   ['status', 'Show what is wrong, and what to type'],
   ['ui', 'Open the mesh in a browser'],
@@ -15,7 +15,7 @@ export const DAILY: readonly (readonly [command: string, does: string])[] = [
   ['events', 'Show what happened, and why'],
 ]
 
-/** By the words before the list. Other lists are short, and have no groups. */
+/** The groups of each command list, keyed by the parent command. Other lists are short, and have no groups. */
 export const HELP_GROUPS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   godwit: {
     'Run workloads': 'vm run image volume network backup device',
@@ -42,7 +42,7 @@ type Rows = readonly (readonly [name: string, text: string])[]
 export const pathOf = (parser: Parser): string =>
   parser.parent === null ? parser.name() : `${pathOf(parser.parent)} ${parser.name()}`
 
-/** For `--help`: every command with its summary. */
+/** Returns the lists for `--help`, with every command and its summary. */
 export function commandLists(parser: Parser, columns: number): string {
   const rowOf = (name: string): Rows =>
     parser.commands
@@ -54,7 +54,7 @@ export function commandLists(parser: Parser, columns: number): string {
   return [...(parser.parent === null ? [list('Every day', DAILY, columns)] : []), ...lists].join('\n')
 }
 
-/** For a command line that ends too early, such as `godwit` alone. It fits a screen. */
+/** Returns the help for an incomplete command line, such as `godwit` alone. It fits on one screen. */
 export function overview(parser: Parser, columns: number): string {
   const path = pathOf(parser)
   const groups = HELP_GROUPS[path]

@@ -10,7 +10,7 @@ export type Values = Readonly<Record<string, string | boolean | readonly string[
 export type Io = {
   out(text: string): void
   err(text: string): void
-  /** All of standard input; undefined if it is longer than `bytesMax`. */
+  /** Reads all of standard input, or returns undefined if it is longer than `bytesMax`. */
   readAll(bytesMax: number): Promise<Uint8Array | undefined>
   readLine(): Promise<string>
   readonly stdinTty: boolean
@@ -23,19 +23,19 @@ export type Io = {
   sleep(ms: number): Promise<void>
   /** Calls `run` at each Ctrl-C, until the returned function is called. */
   onInterrupt(run: () => void): () => void
-  /** This is the client for laptops, which has no peer: commands go to a login. */
+  /** Whether this program is the client for laptops. The client has no local peer, and sends commands through a login. */
   readonly isClient?: boolean
-  /** For the console of a guest, in place of this process's terminal. */
+  /** Replaces this process's terminal for the console of a guest. */
   readonly terminal?: () => Terminal
-  /** For binary output, in place of this process's streams. */
+  /** Replaces this process's streams for binary output. */
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
-  /** For a simulated peer, in place of its control socket. */
+  /** Connects to a simulated peer instead of the control socket. */
   readonly connect?: () => Outcome<ControlClient>
-  /** For a simulation that has to repeat exactly, in place of 32 random bytes. */
+  /** Replaces the source of random 32-byte keys, so that a simulation is deterministic. */
   readonly newKey?: () => Buffer
   /** Resolves with the name of the signal that stops this process. */
   stopped(): Promise<string>
 }
 
-/** Of `--output`. */
+/** The values that `--output` accepts. */
 export const FORMATS = ['table', 'wide', 'json', 'jsonl', 'yaml', 'csv', 'name'] as const

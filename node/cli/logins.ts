@@ -13,9 +13,9 @@ import type { Io } from './invocation.ts'
 export type Login = {
   readonly version: 1
   readonly mesh: string
-  /** Of this machine. */
+  /** This machine's name in the mesh. */
   readonly name: string
-  /** Base64 of libp2p's protobuf. */
+  /** This machine's private key, as Base64 of libp2p's protobuf encoding. */
   readonly privateKey: string
   readonly peers: readonly Place[]
   /** Id of the peer that has admitted this machine. Commands go there unless --peer names another. */
@@ -44,7 +44,10 @@ export function loginNames(env: Env): string[] {
   return [...new Set([...(existsSync(loginFile(env, UNNAMED)) ? [UNNAMED] : []), ...named.sort()])]
 }
 
-/** That of --mesh, else the one without a name, else the only one. @throws GodwitError USAGE if there is no such login. */
+/**
+ * Returns the login that --mesh names, or else the unnamed login, or else the only login.
+ * @throws GodwitError USAGE if there is no such login.
+ */
 export function chosenLogin(env: Env): { readonly name: string; readonly login: Login } {
   const names = loginNames(env)
   const isClear = names.length === 1 && !env['GODWIT_OPERATOR_FILE']
@@ -60,7 +63,10 @@ export function chosenLogin(env: Env): { readonly name: string; readonly login: 
   return usage(`${why} (${names.join(', ')})`, `godwit --mesh ${names[0]} COMMAND`)
 }
 
-/** The environment in which commands go to the chosen login. No other peer stands in, because a peer's site is that of new VMs. */
+/**
+ * Returns an environment that directs commands to the chosen login's peer. There is no failover to another peer,
+ * because new VMs are created at that peer's site.
+ */
 export function throughLogin(env: Env): Env {
   const { login, name } = chosenLogin(env)
   const home = login.peers.find(({ id }) => id === login.home) ?? login.peers[0]

@@ -1,5 +1,5 @@
 /**
- * Images that a new VM needs and that only other sites have: reports what the download costs, and pulls them. An operator
+ * Pulls the images that a new VM needs and that only other sites have, and reports what the download costs. An operator
  * at a terminal is asked first.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
@@ -11,12 +11,12 @@ import { onceStored } from './waits/volume.ts'
 
 type Spec = { readonly disks?: readonly { readonly image?: string }[] }
 
-/** The plan of a terabyte on a distant peer, and its download. */
+/** The timeouts for planning and for running a download, enough for a terabyte on a distant peer. */
 const [PLAN_MS, PULL_MS] = [60_000, 24 * 3_600_000]
 
 /**
- * Calls `create` again after each image that was missing, with the names that the images have here. Returns an exit
- * status if the operator wants no download.
+ * Calls `create`. For each missing image, pulls the image and retries with its local name. Returns an exit status if
+ * the operator declines the download.
  */
 export async function withImages<T extends object>(
   session: Session,
@@ -34,7 +34,7 @@ export async function withImages<T extends object>(
       pulled.add(typed)
       const exit = await pull(session, typed, error)
       if (exit !== 0) return exit
-      // SITE/NAME gets that name here.
+      // An image that is pulled as SITE/NAME is called NAME at this site.
       const name = typed.slice(typed.indexOf('/') + 1)
       const disks = wanted.disks?.map((disk) => (disk.image === typed ? { ...disk, image: name } : disk))
       wanted = { ...wanted, ...(disks !== undefined && { disks }) }
@@ -42,7 +42,10 @@ export async function withImages<T extends object>(
   }
 }
 
-/** @throws `notFound` if no other site has the image. */
+/**
+ * Pulls an image from another site, and returns the exit status.
+ * @throws `notFound` if no other site has the image.
+ */
 async function pull(session: Session, name: string, notFound: unknown): Promise<number> {
   const plan = await session.get('image.plan', { name }, PLAN_MS).catch((error: unknown) => {
     const failure = failureOf(error)

@@ -7,17 +7,20 @@ import type { Session } from './session.ts'
 import type { VmView } from '../rpc/views.ts'
 import { Wait } from './waits/wait.ts'
 
-/** For this peer's copies of the logs to have a move that has just ended, also after an election. */
+/** How long this peer's copies of the logs may take to show a move that has just ended, even after an election. */
 const LAG_MS = 10_000
 
-/** @returns The exit status: 7 if some VMs stay away that should return. */
+/**
+ * Ends the drain of a peer, and moves its VMs back.
+ * @returns The exit status, which is 7 if some VMs should have returned but did not.
+ */
 export async function moveBack(session: Session, typed: string, moveMs: number): Promise<number> {
   const dryRun = session.has('dryRun')
-  // Asked first: a site that cannot answer leaves the drain as it is.
+  // The drained VMs are fetched first, so that the drain stays unchanged if the site cannot answer.
   let drained = await session.get('peer.drained', { name: typed })
   const answered = await session.ask('peer.drain', { name: typed, undo: true, dryRun })
   const to = `${answered.value.site}/${answered.value.name}`
-  // The end of the drain cancels its moves, and one of them may be taken all the same.
+  // Ending the drain cancels its moves, but a move may still commit, so the command waits until all have ended.
   const wait = new Wait(session)
   while (drained.isMoving && !session.has('dryRun')) {
     if (!(await wait.again()))
@@ -51,7 +54,11 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   return (await moveSeveral(session, moves, moveMs)) || exit
 }
 
-/** The site's log says that the VM has left `home`, so a view that has it there is behind. @throws GodwitError */
+/**
+ * Fetches the VM, and retries while it is still shown on `home`. The site's log says that the VM has left `home`, so
+ * such a view is stale.
+ * @throws GodwitError
+ */
 async function shownAway(session: Session, id: string, home: string): Promise<VmView> {
   const wait = new Wait(session, LAG_MS)
   do {

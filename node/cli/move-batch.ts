@@ -1,6 +1,7 @@
 /**
- * Several moves of one command: `vm move web db`, `peer drain --move-vms`. They are the steps of a plan that the site's leader carries
- * out (node/features/moves/plans/plan-runner.ts). The command only follows it, and prints each move as if it had started that.
+ * Runs several moves for one command: `vm move web db`, `peer drain --move-vms`. They are the steps of a plan that the
+ * site's leader carries out (node/features/moves/plans/plan-runner.ts). The command only follows the plan, and prints
+ * each move like a single `vm move`.
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { RULES } from '../../protocols/error-rules.ts'
@@ -16,7 +17,7 @@ import { runEach } from './several.ts'
 import { tellChoice } from './output/choice-text.ts'
 import { VMS } from './commands/arguments.ts'
 
-/** For the leader to record the end of the last move. */
+/** How long to wait for the leader to record the end of the last move. */
 const END_MS = 3_000
 
 export async function moveSeveral(session: Session, moves: Moves, timeoutMs: number): Promise<number> {
@@ -25,8 +26,9 @@ export async function moveSeveral(session: Session, moves: Moves, timeoutMs: num
 }
 
 /**
- * @param plan The id of its job; or the moves, if no peer keeps the plan and this command has to carry it out.
- * @param timeoutMs For each move.
+ * Shows the progress of a batch of moves, and returns the exit status.
+ * @param plan The id of the plan's job; or the moves, if no peer keeps the plan and this command has to carry it out.
+ * @param timeoutMs The timeout of each move.
  */
 export async function followMoves(
   session: Session,
@@ -60,7 +62,7 @@ export async function followMoves(
   try {
     const steps = await watcher.until(({ steps: all }) => all)
     if (steps === undefined) return INTERRUPTED
-    // Ctrl-C is for the whole plan, if that goes on without this command.
+    // If a peer runs the plan, Ctrl-C applies to the whole plan and not to a single move.
     const terms = {
       timeoutMs,
       isChecked: checks !== undefined,
@@ -98,7 +100,7 @@ async function followStep(session: Session, watcher: PlanWatcher, terms: FollowT
     return await finish(session, job, undefined, { ...terms, begun: { kind: 'move' } })
   } catch (error) {
     if (!(error instanceof Refused)) throw error
-    // The job has failed. The plan may give the step another one.
+    // The move's job has failed, but the plan may retry the step with a new job.
     const isAfter = (each: PlanStepView): boolean =>
       each.typed === step.typed && (each.job !== job || each.state !== 'running')
     const after = await watcher.until(({ steps }) => steps?.find(isAfter)).catch(() => undefined)
@@ -113,7 +115,7 @@ const whyWithoutJob = ({ code, error, name, state }: PlanStepView): Partial<JobV
     ? { code: 'CANCELLED', error: `the move of ${name} was cancelled before it began` }
     : { code, error }
 
-/** Keeps the last state of the plan, for the runs that wait for their step. */
+/** Keeps the latest state of the plan, and wakes the callers that wait for their step. */
 class PlanWatcher {
   job: JobView | undefined
   isInterrupted = false
@@ -121,7 +123,7 @@ class PlanWatcher {
   readonly #timeoutMs: number
   #failure: { readonly error: unknown } | undefined
   #changed = Promise.withResolvers<void>()
-  /** What has to change for the plan to count as going on, and since when it has not. */
+  /** A summary of the plan's progress and the time of its last change, to detect a stalled plan. */
   #standing = { text: '', sinceMs: 0 }
 
   constructor(session: Session, timeoutMs: number) {
@@ -155,7 +157,10 @@ class PlanWatcher {
     this.#wake()
   }
 
-  /** Undefined after Ctrl-C. @throws Why the plan cannot be followed any further. */
+  /**
+   * Waits until `find` returns a value for the plan's state. Returns undefined after Ctrl-C.
+   * @throws the reason why the plan cannot be followed any further.
+   */
   async until<T>(find: (job: JobView) => T | undefined): Promise<T | undefined> {
     for (; !this.isInterrupted; await this.#changed.promise) {
       const found = this.job && find(this.job)

@@ -7,7 +7,7 @@ import { humanBytes, humanRange, humanSeconds } from './output/human.ts'
 import type { Session } from './session.ts'
 import { many } from '../endpoints/status/page/phrases.ts'
 
-/** The move begins then, without a forecast. */
+/** If the forecast takes longer than this, the move begins without it. */
 const FORECAST_MS = 15_000
 
 export async function startMove(session: Session, params: { readonly name: string }): Promise<number> {
@@ -18,7 +18,7 @@ export async function startMove(session: Session, params: { readonly name: strin
   return start(session, 'vm.move', params, undefined, { isChecked: 'checks' in params })
 }
 
-/** A person reads a forecast before the move goes on. A script would only wait longer. */
+/** Returns whether a person will read the forecast. For a script, a forecast would only delay the move. */
 const isRead = (session: Session): boolean =>
   session.io.stderrTty && !session.has('quiet') && !session.has('detach')
 
@@ -26,7 +26,10 @@ export function tellForecast(session: Session, name: string, expected: MoveForec
   if (expected !== undefined && isRead(session)) session.note(forecastLine(name, expected))
 }
 
-/** Undefined if a peer is of an older version, or takes too long. @throws GodwitError why the VM cannot move. */
+/**
+ * Fetches the forecast of a move. Returns undefined if a peer is too old or takes too long.
+ * @throws GodwitError if the VM cannot move.
+ */
 export async function forecast(
   session: Session,
   params: object,
@@ -39,7 +42,7 @@ export async function forecast(
   } catch (error) {
     const { code } = failureOf(error)
     if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
-    // The move is accepted, and says that it waits.
+    // A spent budget is no error for a real move, which is accepted and reports that it is waiting.
     if (code === 'BUDGET_SPENT' && !session.has('dryRun')) return undefined
     throw error
   }

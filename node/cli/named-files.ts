@@ -1,7 +1,10 @@
 /**
- * Files that a command line names and the peer opens. They are those of the user who types the command, on that machine. A peer that runs
- * there as the same user opens them itself. Any other gets and sends their bytes through this command: a file that it wrote would be its
- * own. Only a peer of root reads the files of others itself, which spares it a copy of an image.
+ * Gives the peer access to files that a command line names. These files belong to the user who types the command, on
+ * that user's machine.
+ *
+ * A local peer that runs as the same user opens the files itself. For any other peer this command streams the bytes,
+ * because a file that the peer wrote would belong to the peer's user. A peer that runs as root does read other users'
+ * files itself, which saves a copy of an image.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, rm, stat } from 'node:fs/promises'
@@ -18,11 +21,17 @@ import type { Session } from './session.ts'
 import { locate } from './socket-path.ts'
 import { sending, withSocket } from './standard-streams.ts'
 
-/** `needs`: a job cannot go on without this command. */
+/**
+ * Runs the job with the path that the peer should open. `needs` is set if the job depends on this command to stream the
+ * data.
+ */
 type Run = (path: string, needs?: 'command') => Promise<number>
 
 const READ_BYTES = 256 * 1024
-/** For the peer these name its own streams, not those of the command: `<(xz -dc disk.xz)` is /dev/fd/63. */
+/**
+ * Matches paths of the process's own descriptors, such as /dev/fd/63 for `<(xz -dc disk.xz)`. In the peer they would
+ * name the peer's descriptors.
+ */
 const OF_THE_PROCESS = /^\/(dev\/(fd\/|std(in|out|err)$)|proc\/self\/)/
 
 /** Calls `run` with the path under which the peer reads the file. @param file An absolute path. */
@@ -46,7 +55,8 @@ export async function readByPeer(session: Session, file: string, run: Run): Prom
 /**
  * Calls `run` with the path under which the peer writes the file. The file appears complete or not at all.
  *
- * @param file An absolute path. @param mode Of a new file.
+ * @param file An absolute path.
+ * @param mode The permissions of a new file.
  */
 export async function writtenByPeer(
   session: Session,
@@ -81,7 +91,10 @@ export async function writtenByPeer(
   return exit
 }
 
-/** The control socket belongs to the user of the peer. Without a socket, the command fails when it connects. */
+/**
+ * Finds the peer's user from the owner of the control socket. A missing socket counts as `same`, and the command then
+ * fails when it connects.
+ */
 async function userOfPeer({ flags, io }: Session): Promise<'same' | 'root' | 'other' | 'remote'> {
   const { socket } = await locate(flags, io)
   if (typeof socket !== 'string') return 'remote'
@@ -89,7 +102,10 @@ async function userOfPeer({ flags, io }: Session): Promise<'same' | 'root' | 'ot
   return uid === undefined || uid === process.getuid?.() ? 'same' : uid === 0 ? 'root' : 'other'
 }
 
-/** For a job that outlives this command: makes the file empty, and the peer keeps the owner of a file that it replaces. */
+/**
+ * Lets a detached job of a root peer write a file that belongs to this user. It creates the file first, because the
+ * peer keeps the owner of a file that it replaces.
+ */
 async function intoOwnFile(file: string, run: Run): Promise<number> {
   const isNew = (await stat(file).catch(() => undefined)) === undefined
   try {
@@ -106,7 +122,10 @@ async function intoOwnFile(file: string, run: Run): Promise<number> {
   }
 }
 
-/** What went wrong here. The peer sees only that the connection has ended. */
+/**
+ * Records a local file error, so that it is reported instead of the peer's error. The peer sees only a closed
+ * connection.
+ */
 class OwnFault {
   readonly #file: string
   fault: unknown
@@ -132,7 +151,7 @@ class OwnFault {
   }
 }
 
-/** Like the peer, it refuses a device that is in use. */
+/** Opens a file for reading. Like the peer, it refuses a block device that is in use. */
 async function opened(file: string): Promise<FileHandle> {
   try {
     const handle = await open(file, 'r')

@@ -1,10 +1,10 @@
-/** What the commands share that change a network's rules or ways in. */
+/** Helpers for the commands that change a network's rules or ingress. */
 import type { Method } from '../rpc/operations.ts'
 import type { NetworkChange } from '../rpc/operations/network-access.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
 
-/** Resolves with the exit status. */
+/** Sends a change of a network, prints the result, and returns the exit status. */
 export async function changeNetwork(session: Session, method: Method, params: object): Promise<number> {
   const all = { name: session.word('network'), dryRun: session.has('dryRun'), ...params }
   return reportChange(session, (await session.print('network-change', method, all)) as NetworkChange)
@@ -26,13 +26,13 @@ export const portOf = (text: string): number =>
     ? Number(text)
     : usage(`port ${text}: write a number from 1 to 65535`)
 
-/** `53/udp` */
+/** Splits the protocol from a port such as `53/udp`. */
 export function splitProtocol(text: string): [rest: string, protocol: string | undefined] {
   const [, rest = text, protocol] = /^(.*)\/(tcp|udp)$/.exec(text) ?? []
   return [rest, protocol]
 }
 
-/** `db`, `hill/db:5432`, `dns:53/udp` */
+/** Parses a target such as `db`, `hill/db:5432` or `dns:53/udp`. Without a port the protocol is ICMP. */
 export function targetOf(text: string): { target: string; port?: number; protocol: string } {
   const colon = text.indexOf(':')
   if (colon < 0) return { target: text, protocol: 'icmp' }

@@ -7,20 +7,24 @@ import type { Failure } from '../../protocols/errors.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Answered, ControlClient } from '../endpoints/control/client.ts'
 
-/** As every version since the first release words it. */
+/** Matches the error about unknown options, as every release words it. */
 const UNKNOWN_OPTIONS = /unrecognized keys?: (.+)$/
 const OLDER_CARDS = /nics\.\d+\.kind: .*"bridge"$/
 
 export type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
 
-/** @returns The answer without the defaults, or what the peer does not know; undefined when `refused` has another reason. */
+/**
+ * Repeats a request that an older peer has refused, without the options that have their default values.
+ * @returns The answer, or a failure that names what the peer does not support. Undefined if `refused` has another
+ * cause.
+ */
 export async function askOlder(
   client: ControlClient,
   { method, params, timeoutMs }: Request,
   refused: Failure,
 ): Promise<Outcome<Answered> | undefined> {
   const isOlder = `on ${client.hello.peer}, which runs an older godwit until it restarts,`
-  // Loaded only when it is needed, because it brings the whole peer with it.
+  // The table of operations is loaded lazily, because it imports the code of the whole peer.
   const operations = () => import('../rpc/operations.ts')
   if (refused.code === 'UNSUPPORTED' && refused.what === method) {
     const isKnown = (await operations()).isMethod(method)

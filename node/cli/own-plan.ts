@@ -1,4 +1,7 @@
-/** Carries out a plan in this command, where a peer is too old to keep it. Moves that have not started end with the command. */
+/**
+ * Runs a plan of moves in the CLI process, when a peer is too old to store the plan. Moves that have not started are
+ * dropped when the command ends.
+ */
 import { failureOf } from '../../protocols/errors.ts'
 import { newUlid } from '../../protocols/ids.ts'
 import { type Done, failed, must, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -25,7 +28,7 @@ export async function carryOut(
   const { io } = session
   const rpc = askerOf(session)
   const drafted = await draft(session, moves)
-  // An older host starts a move for each request, so none is repeated.
+  // No step is retried, because a host of an older release would start another move for each request.
   const steps = drafted.steps.map((step) => ({ ...step, waits: false }))
   const plan: Plan = { ...drafted, steps, generation: 0, isCancelled: false }
   const plans = new PlanRunner({
@@ -34,7 +37,7 @@ export async function carryOut(
     rpcFor: () => rpc,
     commit(change) {
       changeStep(plan, { ...change, atMs: io.nowMs() })
-      // The step is free for its next action only after this call has returned.
+      // `advance` is deferred, because the step can begin its next action only after `commit` has returned.
       queueMicrotask(advance)
     },
     timeoutMs: AWAY_MS,
@@ -58,12 +61,13 @@ export async function draft(session: Session, moves: Moves): Promise<PlanDraft> 
 
 const runnerOf = ({ io }: Session): Runner => new Runner({ ...CLOCK, nowMs: () => io.nowMs() })
 
-/** Every request goes to the peer of the command, which passes it on. */
+/** Returns an RPC client that sends every request to the command's peer, which forwards it. */
 function askerOf(session: Session): Asker {
   const ask = async (method: string, asked: object, timeoutMs: number): Promise<unknown> => {
     const { after, assigned: _, ...params } = asked as { after?: string[]; assigned?: object }
     const name = (method === 'vm.rehearse' ? 'vm.forecast' : method) as Method
-    // An older peer keeps no order. It makes no forecast either, so its moves overlap only with --detach.
+    // An older peer does not know `after`, so the request is repeated without it. Such a peer makes no forecast either,
+    // so its moves overlap only with --detach.
     const ordered = after && (await unlessOlder(session.ask(name, { ...params, after }, timeoutMs)))
     return (ordered ?? (await session.ask(name, params, timeoutMs))).value
   }

@@ -1,4 +1,4 @@
-/** What the `policy` commands do. */
+/** Implements the `policy` commands. */
 import { Document, visit } from 'yaml'
 import { must } from '../../protocols/outcome.ts'
 import { parseDuration } from '../base/duration.ts'
@@ -76,7 +76,10 @@ function versionOf({ words: { version } }: Session): number | undefined {
     : usage(`${version} is not the number of a version; a site is named with --site`, 'godwit policy show')
 }
 
-/** Defaults are comments, so that they still follow the other keys when the file is edited and applied. */
+/**
+ * Formats a policy as an editable file. Defaults are written as comments, so that they are still derived from the other
+ * keys after the file is applied.
+ */
 function fileOf({ effective, site, version, versions, written }: PolicyView): string {
   const own = version === 0 || Object.keys(written).length === 0 ? { mode: effective.mode } : written
   const defaults = Object.entries(effective).filter(([key]) => !(key in own))

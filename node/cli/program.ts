@@ -22,10 +22,10 @@ import { suggestionFor } from './suggestions.ts'
 import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
 import { commandLists, overview, pathOf } from './help.ts'
 
-/** Of a command without a `timeout` of its own. */
+/** The timeout of commands that set no `timeout` of their own. */
 const TIMEOUT = '10s'
 
-/** @returns the exit status. Never throws: a failure is printed to stderr. */
+/** Runs a command line, and returns the exit status. It never throws: a failure is printed to stderr. */
 export async function runCli(typed: readonly string[], machine: Io): Promise<number> {
   const { argv, first, io } = withFirstOptions(typed, machine)
   if (argv[0] === 'complete') {
@@ -37,7 +37,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   let exit = 0
   const { own, passed } = divided(argv)
   try {
-    // An unset variable of a script would choose another mesh.
+    // An empty --mesh is refused, because an unset variable in a script would otherwise select another mesh.
     if (first[first.indexOf('--mesh') + 1] === '' && first.includes('--mesh'))
       usage('--mesh names no login', 'godwit mesh list')
     const program = buildProgram(io, commandsFor(own), async (command, parser) => {
@@ -62,10 +62,13 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   }
 }
 
-/** The options that stand before the command, because some commands have others of these names. */
+/** Global options that must come before the command, because some commands have their own options of the same names. */
 const FIRST_OPTIONS: Readonly<Record<string, string>> = { '--peer': 'GODWIT_PEER', '--mesh': 'GODWIT_MESH' }
 
-/** Turns the first options into their variables. `first`: as a later command would repeat them. */
+/**
+ * Moves a leading --peer and --mesh into their environment variables. `first` holds these options, so that suggested
+ * commands can repeat them.
+ */
 function withFirstOptions(typed: readonly string[], io: Io): { argv: string[]; io: Io; first: string[] } {
   const [argv, env, first] = [[...typed], { ...io.env }, [] as string[]]
   for (let at = 0; argv[at]?.startsWith('-') === true;) {
@@ -78,12 +81,12 @@ function withFirstOptions(typed: readonly string[], io: Io): { argv: string[]; i
       first.push(flag, value)
     }
   }
-  // A peer that the environment names belongs to another mesh.
+  // --mesh without --peer clears GODWIT_PEER, because that variable names a peer of another mesh.
   if (first.includes('--mesh') && !first.includes('--peer')) env['GODWIT_PEER'] = ''
   return { argv, io: first.length === 0 ? io : { ...io, env }, first }
 }
 
-/** The next step is for the same peer, unless it works on a host. */
+/** Adds the typed --peer and --mesh to a suggested command, unless that command must run locally. */
 function nextAtPeer(next: string, first: readonly string[]): string {
   const words = next.replace(/^godwit /, '')
   const command = COMMANDS.find(({ name }) => `${words} `.startsWith(`${name} `))
@@ -171,7 +174,10 @@ async function help(session: Session, program: Parser): Promise<number> {
 
 type Dispatch = (command: Command, parser: Parser) => Promise<void>
 
-/** To build the parser of all commands takes longer than most of them run. Help, aliases and mistakes need all. */
+/**
+ * Returns the commands for which a parser is needed. Building the parser for all commands takes longer than most
+ * commands run, so only help, aliases and typos get all.
+ */
 function commandsFor(argv: readonly string[]): readonly Command[] {
   let first = 0
   while (takesValue(argv[first] ?? '')) first += 2
@@ -189,7 +195,7 @@ function buildProgram(io: Io, commands: readonly Command[], dispatch: Dispatch):
     .configureHelp({ showGlobalOptions: true, formatHelp: withLists })
     .configureOutput({
       writeOut: (text) => io.out(text),
-      // runCli prints its errors.
+      // Commander's error output is suppressed, because runCli prints the errors.
       writeErr: () => {},
       getOutHelpWidth: () => io.columns,
       outputError: () => {},
@@ -204,7 +210,7 @@ function buildProgram(io: Io, commands: readonly Command[], dispatch: Dispatch):
   return program
 }
 
-/** Commands stand before the options, in their groups. */
+/** Formats help with the grouped commands before the options. */
 function withLists(parser: Parser, helper: Help): string {
   const plain = Object.assign(Object.create(helper) as Help, { visibleCommands: () => [] })
   const text = Help.prototype.formatHelp.call(plain, parser, plain)
@@ -212,7 +218,10 @@ function withLists(parser: Parser, helper: Help): string {
   return text.replace('\nOptions:', (title) => `\n${commandLists(parser, helper.helpWidth ?? 80)}${title}`)
 }
 
-/** `raft snapshot save` is a command of `raft snapshot`, which is one of `raft`. */
+/**
+ * Returns the parser of a command's parent, and creates missing levels. The parent of `raft snapshot save` is `raft
+ * snapshot`, whose parent is `raft`.
+ */
 function parentOf(program: Parser, name: string): Parser {
   const words = name.split(' ').slice(0, -1)
   return words.reduce((parent, word, at) => {
@@ -229,7 +238,7 @@ function parentOf(program: Parser, name: string): Parser {
   }, program)
 }
 
-/** In two columns if they fit. */
+/** Formats the examples of a command, in two columns if they fit. */
 function exampleText(examples: Command['examples'], columns: number): string {
   const width = Math.max(...examples.map(([line]) => line.length)) + 2
   const lines = examples.map(([line, does]) => `  godwit ${line.padEnd(width)}${does}\n`)
@@ -269,11 +278,11 @@ function guard(parser: Parser): void {
     if (error.exitCode === 0) throw error
     const why = (error.message.split('\n')[0] ?? '').replace(/^error: /, '')
     const next = `${pathOf(parser)} --help`
-    // Without the superfluous argument, which may be a secret.
+    // The error omits the superfluous argument, which may be a secret.
     if (error.code === 'commander.excessArguments') usage(why.replace(/ but got.*/s, ''), next)
     if (error.code === 'commander.help') throw new Incomplete(parser, next)
     if (error.code === 'commander.unknownCommand') unknown(parser, parser.args[0] ?? '')
-    // Without its value, which may be a secret.
+    // The error names an unknown option without its value, which may be a secret.
     const flag = /^unknown option '(--?[^'=]*)/.exec(why)?.[1]
     if (flag === undefined) return usage(why, next)
     if (flag === '--token' && parser.name() === 'join') usage(NO_TOKEN_FLAG, next)
@@ -292,7 +301,10 @@ function unknown(parser: Parser, word: string): never {
   return usage(why, near === undefined ? `${where} --help` : `${where} ${near.replace(/ --.*/, '')} --help`)
 }
 
-/** `godwit vm` alone. People get the list of its commands, and programs an error. */
+/**
+ * The error for a command line without a subcommand, such as `godwit vm`. Text output shows the list of subcommands,
+ * and JSON output shows the error.
+ */
 class Incomplete extends GodwitError {
   readonly parser: Parser
 
@@ -321,7 +333,10 @@ const camel = (flag: string): string => flag.replaceAll(/-(.)/g, (_, letter: str
 
 const takesRest = ({ arguments: rows }: Command): boolean => rows?.at(-1)?.rest === true
 
-/** What follows `--`. Before the words that a command passes on it may be left out: `vm exec web ls -l`. */
+/**
+ * Splits the arguments at `--` into Godwit's own and those that the command passes on. The `--` may be left out, as in
+ * `vm exec web ls -l`.
+ */
 function divided(argv: readonly string[]): { own: readonly string[]; passed: readonly string[] } {
   const own: string[] = []
   let at = 0
@@ -339,7 +354,7 @@ function divided(argv: readonly string[]): { own: readonly string[]; passed: rea
   return { own: argv.slice(0, at), passed: argv.slice(at) }
 }
 
-/** `--json=1` selects the version of the schema; there is one. */
+/** Replaces `--json=1` by `--json`. The number selects the schema version, and 1 is the only version. */
 function schemaless(argv: readonly string[]): string[] {
   return argv.map((word) => {
     const schema = /^--json=(.*)$/.exec(word)?.[1]
@@ -349,7 +364,7 @@ function schemaless(argv: readonly string[]): string[] {
   })
 }
 
-/** For errors before the arguments are parsed. */
+/** Returns whether the raw arguments ask for JSON, for errors that occur before they are parsed. */
 const wantsJson = (argv: readonly string[]): boolean =>
   argv.some(
     (word, at) =>

@@ -1,4 +1,7 @@
-/** `--queue`: leaves a command in the mesh's log if the site of its VM is cut off. It is sealed and signed here, for that site. */
+/**
+ * `--queue`: leaves a command in the mesh's log if the site of its VM is cut off. The CLI seals and signs the command
+ * for that site.
+ */
 import { must } from '../../protocols/outcome.ts'
 import { parseDuration } from '../base/duration.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
@@ -17,10 +20,16 @@ export const QUEUE_FLAGS: readonly OptionRow[] = [
 
 type Waiting = NonNullable<Answer<'queue.look'>['waiting']> & { readonly expiresMs: number }
 
-/** Two silent peers of the site, then the search for a copy of its log. */
+/**
+ * The timeout of `queue.look`. It allows for two unresponsive peers of the site, and then the search for a copy of the
+ * site's log.
+ */
 const LOOK_MS = 30_000
 
-/** Undefined: the command runs as it does without --queue. `images`: of a VM that is to be created. */
+/**
+ * Returns the data for queueing a command, or undefined if the command should run at once, as without --queue. `images`
+ * are the images of a VM that is to be created.
+ */
 export async function queueFor(
   session: Session,
   name: string | undefined,
@@ -36,7 +45,7 @@ export async function queueFor(
   return value.waiting && { ...value.waiting, expiresMs: Date.parse(asOf) + forMs }
 }
 
-/** Prints the job. */
+/** Signs and queues a command, and prints its job. */
 export async function enqueue(
   session: Session,
   { detail, expiresMs, id, jobs, mesh, seen, site, vm }: Waiting,
@@ -69,7 +78,10 @@ export async function enqueue(
   return 0
 }
 
-/** For flags that change a part of a list, such as one disk. */
+/**
+ * Returns the VM as it was last seen, for flags that change a part of a list, such as one disk. Throws if a queued
+ * command changes the spec first.
+ */
 export const lastSeen = ({ detail, jobs, vm }: Waiting): Answer<'vm.show'> =>
   detail !== undefined && !jobs.some(({ phase }) => phase.startsWith('vm set'))
     ? detail
@@ -78,7 +90,7 @@ export const lastSeen = ({ detail, jobs, vm }: Waiting): Answer<'vm.show'> =>
         'godwit job cancel JOB, then one command with all changes',
       )
 
-/** A mistake is found now, and not when the site returns. */
+/** Queues `vm set`. The changes are validated first, so that a mistake is found before the site returns. */
 export async function enqueueChanges(
   session: Session,
   waiting: Waiting,
@@ -89,7 +101,7 @@ export async function enqueueChanges(
   return enqueue(session, waiting, 'vm.set', params)
 }
 
-/** Undefined: it was not queued. */
+/** Queues `vm create` if its site is cut off. Returns the exit status, or undefined if the command was not queued. */
 export async function enqueueCreation(
   session: Session,
   spec: Partial<NewSpec>,
@@ -124,7 +136,10 @@ export async function enqueueCreation(
   return enqueue(session, waiting, 'vm.create', params, { images, project, sealed })
 }
 
-/** In place of a `vm show` that has failed. @returns Whether it has shown the VM, which it does if commands wait for it. */
+/**
+ * Shows the last known state of a VM after `vm show` has failed, if commands are queued for the VM.
+ * @returns Whether the VM was shown.
+ */
 export async function showWaiting(session: Session, name: string): Promise<boolean> {
   const answered = await session.ask('queue.look', { name, ifQueued: true }).catch(() => undefined)
   if (answered?.value.waiting === undefined) return false

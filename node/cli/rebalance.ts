@@ -1,4 +1,4 @@
-/** What `plan` and `rebalance` do. */
+/** Implements the commands `plan` and `rebalance`. */
 import { clean } from '../base/text.ts'
 import { parseBytes } from '../base/config/quota.ts'
 import type { Answered } from '../endpoints/control/client.ts'
@@ -87,7 +87,10 @@ function offer(session: Session, { id, site }: BalanceView): void {
     session.note(`To carry out these steps: godwit rebalance ${flags.filter(Boolean).join(' ')}`)
 }
 
-/** `quay`, or `cpus=8,memory=32GiB,rack=b`, or both. `disk=ssd` is a label, and `disk=1TiB` a size. */
+/**
+ * Parses --add-host: the name of a similar host such as `quay`, or `cpus=8,memory=32GiB,rack=b`, or both. `disk=ssd` is
+ * a label, and `disk=1TiB` is a size.
+ */
 function addedHost(text: string): AddedHost {
   const host: AddedHost = {}
   const wrong = (): never =>

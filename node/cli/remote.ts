@@ -1,7 +1,7 @@
 /**
- * `godwit --peer HOST`: commands from a laptop or another machine outside of the mesh. `godwit login` has stored its key and the peers of the mesh (logins.ts).
- * Whatever answers at an address must prove that it is a peer of that mesh; one that this machine does not know yet is looked up at
- * another peer.
+ * `godwit --peer HOST`: sends commands from a laptop or another machine outside the mesh. `godwit login` has stored
+ * this machine's key and the peers of the mesh (logins.ts). The server at an address must prove that it is a peer of
+ * that mesh. A peer that this machine does not know yet is looked up at another peer.
  */
 import type { Socket } from 'node:net'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -16,12 +16,15 @@ import { chosenLogin, type Login, loginFile, readLogin, writeLogin } from './log
 
 const PORT = 4713
 const DIAL_MS_MAX = 5_000
-/** An entry of the mesh's group over a slow link. */
+/** The timeout of a login, which commits an entry in the mesh's Raft group, possibly over a slow link. */
 const LOGIN_MS_MAX = 15_000
-/** Peers that are asked for the present list, one after the other. */
+/** How many peers are tried, one after the other, for the current list of peers. */
 const ASKED_MAX = 3
 
-/** Makes this machine an operator's. A second login to the same mesh keeps its key. @param name Of this machine. */
+/**
+ * Registers this machine as an operator of the token's mesh. A second login to the same mesh keeps the machine's key.
+ * @param name The name of this machine.
+ */
 export async function logIn(
   { env }: Io,
   text: string,
@@ -45,7 +48,7 @@ export async function logIn(
     const secret = Buffer.from(token.secret).toString('hex')
     socket.write(`${JSON.stringify({ tokenId: token.id, secret, name })}\n`)
     const { mesh, peers } = (await firstAnswer(socket, LOGIN_MS_MAX)) as Welcome
-    // The issuer was just reached at these.
+    // The issuer is stored with the token's addresses, because those have just worked.
     const places = peers.map((each) =>
       each.id === token.issuer ? { ...each, addresses: token.addresses } : each,
     )
@@ -56,7 +59,11 @@ export async function logIn(
   }
 }
 
-/** @param expected Ids of the peers that may answer. @throws GodwitError PEER_STRANGE if another one does. */
+/**
+ * Connects to a peer's operator port, and verifies the peer's identity.
+ * @param expected The ids of the peers that may answer.
+ * @throws GodwitError PEER_STRANGE if another peer answers.
+ */
 async function dial(
   key: string,
   addresses: readonly string[],
@@ -72,7 +79,7 @@ async function dial(
   throw new GodwitError({ code: 'PEER_STRANGE', address: addresses.join(', ') })
 }
 
-/** One peer, as commands reach it from this machine. */
+/** Opens connections from this machine to one peer of the chosen login. */
 export class Remote {
   readonly #io: Io
   readonly name: string
@@ -82,12 +89,15 @@ export class Remote {
     this.name = host
   }
 
-  /** @throws GodwitError */
+  /**
+   * Connects to the peer.
+   * @throws GodwitError
+   */
   async open(purpose: Purpose = 'control'): Promise<Socket> {
     const { login: known, name } = chosenLogin(this.#io.env)
     const first = await this.#tryWith(known, purpose).catch((error: unknown) => error as Error)
     if (!(first instanceof Error)) return first
-    // The peer may be new, or have moved.
+    // The peer may be new or have new addresses, so the list of peers is refreshed for a second attempt.
     const now = await this.#refreshed(known)
     if (now === undefined) throw first
     writeLogin(this.#io.env, name, now)
@@ -109,7 +119,7 @@ export class Remote {
     return dial(privateKey, [withPort(this.name)], ids, purpose)
   }
 
-  /** The peers as the mesh has them now; undefined if no other one answers, or nothing has changed. */
+  /** Returns the login with the mesh's current peers, or undefined if no other peer answers or nothing has changed. */
   async #refreshed(known: Login): Promise<Login | undefined> {
     const others = known.peers.filter(({ name }) => name !== this.name).slice(0, ASKED_MAX)
     for (const { addresses, id } of others) {
@@ -125,7 +135,7 @@ export class Remote {
     return undefined
   }
 
-  /** A connection for the bytes of a file. The peer reads and writes it under `path`. */
+  /** Opens a connection for the bytes of a file. The peer reads and writes that connection under `path`. */
   async openFile(): Promise<{ path: string; socket: Socket }> {
     const socket = await this.open('file')
     return { path: String(await firstAnswer(socket, DIAL_MS_MAX)), socket }

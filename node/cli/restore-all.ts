@@ -1,4 +1,7 @@
-/** `backup restore --all`: brings back each VM of a repository that the mesh lacks. A VM that exists is left alone, so it can be repeated. */
+/**
+ * `backup restore --all`: brings back each VM of a repository that the mesh lacks. A VM that exists is left alone, so
+ * the command can be repeated.
+ */
 import { listed } from '../base/text.ts'
 import { stopOrder } from '../reconcile/stop-order.ts'
 import type { BackupView } from '../rpc/operations/backups.ts'
@@ -46,7 +49,7 @@ export async function restoreAll(
   return exit === 0 && lost.length > 0 ? PARTIAL : exit
 }
 
-/** The newest backup of each machine, unless a later VM has taken its name at its site. */
+/** Returns the newest backup of each machine, unless a later VM has taken its name at its site. */
 function lastOfEach(backups: readonly BackupView[]): BackupView[] {
   const machines = [...Map.groupBy(backups, ({ vm }) => machineOf(vm)).values()].map((own) => ({
     since: (own[0] as BackupView).at,
@@ -60,7 +63,10 @@ function lastOfEach(backups: readonly BackupView[]): BackupView[] {
   )
 }
 
-/** A VM would lose its dependency on one that is not back yet. */
+/**
+ * Orders the VMs with their dependencies first. A restored VM would lose its dependency on a VM that is not restored
+ * yet.
+ */
 const inStartOrder = (backups: readonly BackupView[]): string[] =>
   [...Map.groupBy(backups, ({ site }) => site).values()].flatMap((own) =>
     stopOrder(own.map(({ dependsOn = [], name, vm }) => ({ dependsOn, name, vm })))

@@ -20,47 +20,50 @@ import type { Read } from '../base/config/config.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
 import { Wait } from './waits/wait.ts'
 
-/** The maximum of setTimeout. */
+/** The longest delay that setTimeout supports. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
 
 /** How often a command looks whether a peer has started or stopped. */
 const POLL_MS = 200
 
-/** Most guests shut down within this. */
+/** The time after which a slow request prints its hint. Most guests shut down sooner. */
 const SLOW_MS = 15_000
-/** A leader raises the level of its group within seconds. */
+/**
+ * The number of retries after FEATURE_OFF, and their interval. A leader raises its group's feature level within
+ * seconds.
+ */
 const [LEVEL_ATTEMPTS, LEVEL_MS] = [6, 500]
 
 const CUT_SHORT = 'it was lost during the command, so a change that was asked for may have been carried out'
 
-/** What was typed. */
+/** The parsed command line. */
 export type Typed = {
   readonly io: Io
   readonly words: Words
-  /** Of an argument that takes several, or all words that follow. */
+  /** All values of an argument that takes several names, or all remaining words of the command line. */
   readonly names: readonly string[]
   readonly values: Values
   /** Configuration flags, for node/base/config/config.ts. */
   readonly flags: Flags
 }
 
-/** What the runs of one command for several names share. */
+/** The state that is shared when one command runs for several names. */
 type Shared = {
   client: Promise<ControlClient> | undefined
   warned: boolean
-  /** Those that were printed. */
+  /** The warnings that were already printed. */
   readonly warnings: Set<string>
-  /** By question: an operator is asked once. */
+  /** The operator's answers by question, so that each question is asked only once. */
   readonly answers: Map<string, Promise<boolean>>
 }
 
-/** `failures`: of the other names of the command; part of the JSON. */
+/** An answer to print. `failures` are the errors for the command's other names, which become part of the JSON. */
 type Answers = Answered & {
   readonly failures?: readonly ErrorEnvelope[]
   readonly warnings?: readonly string[]
 }
 
-/** Takes what a command would print. */
+/** Collects the answers that a command would otherwise print. */
 type Sink = (kind: string, answered: Answered) => void
 
 export class Session implements Typed {
@@ -70,18 +73,18 @@ export class Session implements Typed {
   readonly values: Values
   readonly flags: Flags
   readonly output: Output
-  /** The output is a table for people. */
+  /** Whether the output is a table for people. */
   readonly isText: boolean
-  /** Failures are printed as JSON, too. */
+  /** Whether the output is JSON. Failures are then printed as JSON too. */
   readonly isJson: boolean
   readonly timeoutMs: number
-  /** Spent in waiting for hosts to wake, which the default timeout of a command does not allow for. */
+  /** The time spent waiting for hosts to wake, which does not count against a command's default timeout. */
   wakingMs = 0
   readonly #timeout: string
   readonly #shared: Shared
   readonly #sink: Sink | undefined
   #peer = ''
-  /** The host that was woken for each VM. It is not woken twice. */
+  /** The host that was woken for each VM, so that the same host is not woken twice. */
   readonly #woken = new Map<string, string>()
 
   constructor({ io, words, names, values, flags }: Typed, timeout: string, shared?: Shared, sink?: Sink) {
@@ -99,14 +102,14 @@ export class Session implements Typed {
     this.#sink = sink
   }
 
-  /** The same command for one of its names. */
+  /** Returns a session that runs the same command for one of its names. */
   each(argument: string, name: string, sink: Sink): Session {
     const { io, names, values, flags } = this
     const words = { ...this.words, [argument]: name }
     return new Session({ io, words, names, values, flags }, this.#timeout, this.#shared, sink)
   }
 
-  /** The same command at the peer of another login. The caller closes it. */
+  /** Returns a session for the same command at the peer of another login. The caller closes that session. */
   async inMesh(login: string, peer = ''): Promise<Session> {
     const { throughLogin } = await import('./logins.ts')
     const env = throughLogin({ ...this.io.env, GODWIT_MESH: login, GODWIT_PEER: peer })
@@ -125,7 +128,7 @@ export class Session implements Typed {
     return login ? `godwit --mesh ${login}` : 'godwit'
   }
 
-  /** The answer to a question, which is asked once for all names. */
+  /** Asks a question once for all names of the command, and returns the cached answer after that. */
   once(question: string, ask: () => Promise<boolean>): Promise<boolean> {
     const { answers } = this.#shared
     const answer = answers.get(question) ?? ask()
@@ -154,23 +157,26 @@ export class Session implements Typed {
     return this.values[name] === true
   }
 
-  /** For a wait that the default of --timeout is too short for. */
+  /**
+   * Returns --timeout if it was typed, or else `otherwiseMs`. Use it for a wait that is longer than the command's
+   * default timeout.
+   */
   timeoutOr(otherwiseMs: number): number {
     return this.text('timeout') === undefined ? otherwiseMs : this.timeoutMs
   }
 
-  /** The configuration of this host. Its code is loaded only here. */
+  /** Reads this host's configuration. The configuration code is loaded lazily. */
   async readConfig(flags: Flags = this.flags): Promise<Read> {
     const { readConfig } = await import('../base/config/config.ts')
     return must(await readConfig(flags, this.io.env))
   }
 
-  /** As `ask`, without the time of the answer. */
+  /** Sends a request like `ask`, and returns only the answer's value. */
   async get<M extends Method>(method: M, params: object = {}, timeoutMs?: number): Promise<Answer<M>> {
     return (await this.ask(method, params, timeoutMs)).value
   }
 
-  /** As `get`, and prints the answer. */
+  /** Sends a request, prints the answer, and returns its value. */
   async print<M extends Method>(
     kind: string,
     method: M,
@@ -183,9 +189,9 @@ export class Session implements Typed {
   }
 
   /**
-   * Parameters that are undefined are not sent, so an older peer need not know them.
+   * Sends a request to the peer. Parameters that are undefined are not sent, so an older peer need not know them.
    *
-   * @param ifSlow What to say when the answer takes long.
+   * @param ifSlow A hint to print if the answer takes long.
    * @throws GodwitError the peer's failure, TIMEOUT, or DAEMON_UNREACHABLE.
    */
   async ask<M extends Method>(
@@ -200,7 +206,8 @@ export class Session implements Typed {
       ifSlow === undefined ? undefined : setTimeout(() => this.note(`still waiting; ${ifSlow}`), SLOW_MS)
     const request = { method, params, timeoutMs }
     let answered = await client.ask(method, params, timeoutMs)
-    // No member is known to lack the level, so the group may have just formed, and be about to agree on it.
+    // FEATURE_OFF is retried if no member is known to lack the feature level. The group may have just formed, and be
+    // about to agree on its level.
     for (let attempt = 0; attempt < LEVEL_ATTEMPTS; attempt++) {
       if (answered.ok || answered.failure.code !== 'FEATURE_OFF' || answered.failure.lacking.length > 0) break
       await this.io.sleep(LEVEL_MS)
@@ -215,7 +222,7 @@ export class Session implements Typed {
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)
     if (outcome.ok) return outcome.value as Answered<Answer<M>>
     if (outcome.failure.code === 'DAEMON_UNREACHABLE') {
-      // The run for another name may have connected again already.
+      // Only the failed connection is closed, because the run for another name may already have reconnected.
       if ((await this.#shared.client?.catch(() => undefined)) === client) this.close()
       throw new GodwitError({ ...outcome.failure, meanwhile: CUT_SHORT })
     }
@@ -266,7 +273,7 @@ export class Session implements Typed {
     if (!this.has('quiet')) this.io.err(`${clean(withTypedSites(text, this.words))}\n`)
   }
 
-  /** Unlike a note it is also printed with --quiet, and only once. */
+  /** Prints each warning once. Unlike notes, warnings are also printed with --quiet. */
   warn(texts: readonly string[] = []): void {
     const { warnings } = this.#shared
     const shown = texts.map((text) => withTypedSites(text, this.words))
@@ -282,7 +289,10 @@ export class Session implements Typed {
     return true
   }
 
-  /** After a long pause, in which the peer may have restarted: the next request then connects again. */
+  /**
+   * Drops a connection that the peer has closed, so that the next request reconnects. Call it after a long pause, in
+   * which the peer may have restarted.
+   */
   async dropLostConnection(): Promise<void> {
     if ((await this.#shared.client)?.isClosed() === true) this.close()
   }
@@ -330,7 +340,10 @@ export class Session implements Typed {
     return client
   }
 
-  /** A command right after `systemctl start --no-block`, or after a boot, waits instead of failing. */
+  /**
+   * Retries the connection while the systemd unit is starting. So a command right after `systemctl start --no-block`,
+   * or after a boot, waits instead of failing.
+   */
   async #onceStarted(connect: () => Promise<Outcome<ControlClient>>): Promise<Outcome<ControlClient>> {
     const wait = new Wait(this)
     for (;;) {

@@ -9,7 +9,10 @@ import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
 import { failureWithTypedSites } from './output/hints.ts'
 import type { Session } from './session.ts'
 
-/** Fewer than a control socket accepts from one client, and not so many starts that a host has no CPU left. */
+/**
+ * The number of names processed concurrently. It is below the control socket's limit for one client, and keeps starting
+ * VMs from taking all of a host's CPU.
+ */
 const AT_ONCE_MAX = 16
 
 type Run = {
@@ -60,7 +63,7 @@ async function runFor(
   }
 }
 
-/** One list of each kind of answer. */
+/** Prints the answers of all runs, as one list for each kind of answer. */
 async function print(session: Session, runs: readonly Run[]): Promise<void> {
   const failures = runs.flatMap(({ failure }) => (failure === undefined ? [] : [failure]))
   const byKind = Map.groupBy(
@@ -73,7 +76,7 @@ async function print(session: Session, runs: readonly Run[]): Promise<void> {
   }
 }
 
-/** That of every run, if they agree. */
+/** Returns the common exit status of all runs. If they differ, it is PARTIAL if any run succeeded, or else 1. */
 function exitOf(exits: readonly number[]): number {
   const [first = 0] = exits
   if (exits.every((exit) => exit === first)) return first

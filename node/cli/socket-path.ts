@@ -17,13 +17,13 @@ import { must } from '../../protocols/outcome.ts'
 type Place = {
   readonly socket: Endpoint
   readonly dataDir: string
-  /** For users who may not open `socket`; absent if the user named a socket. */
+  /** The fallback socket for users who may not open `socket`. Absent if the user named a socket. */
   readonly viewerSocket?: string
 }
 
 export async function locate(flags: Flags, io: Io): Promise<Place> {
   const remote = await remoteOf(io)
-  // Its data folder is not on this machine.
+  // A remote peer's data folder is not on this machine, so `/` is a placeholder.
   return remote === undefined ? locateHere(flags, io) : { socket: remote, dataDir: '/' }
 }
 
@@ -59,11 +59,14 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<Place> {
   return must(await readConfig({ config, 'data-dir': folder }, env)).config
 }
 
-/** The configuration code takes 0.1 s of CPU, so it is loaded only for a file that may name a socket or a data folder. */
+/**
+ * Returns whether a configuration file may set the socket or the data folder. Only then is the configuration code
+ * loaded, which takes 0.1 s of CPU.
+ */
 function mayMoveSocket(file: string): boolean {
   if (!existsSync(file)) return false
   try {
-    // Also UTF-16, and keys with escapes.
+    // NUL bytes and backslashes match too, because UTF-16 or escapes could hide the keys.
     return /socket|dataDir|\0|\\/i.test(readFileSync(file, 'latin1'))
   } catch {
     return true
@@ -71,13 +74,14 @@ function mayMoveSocket(file: string): boolean {
 }
 
 /**
- * The peer of a file that names its folder on a plain line, and no socket. A file that has changed since that peer started may have a
- * mistake, and is read whole.
+ * Finds the running peer without parsing its configuration file, if the file sets `dataDir` on a plain line and no
+ * socket. Returns undefined if the file has changed since the peer started, because it may then have a mistake that
+ * parsing would report.
  */
 function runningPeerOf(file: string): Place | undefined {
   try {
     const stats = statSync(file)
-    // A pipe can be read only once.
+    // A pipe is not read here, because it can be read only once.
     const text = stats.isFile() ? readFileSync(file, 'utf8').replaceAll(/^\s*#.*$/gm, '') : ''
     const [line = '', , folder] = /^dataDir: +(["']?)([\w./-]+)\1(?: +#.*)? *$/m.exec(text) ?? []
     if (folder === undefined || /\bsocket|dataDir|\\/.test(text.replace(line, ''))) return undefined
@@ -90,7 +94,10 @@ function runningPeerOf(file: string): Place | undefined {
   }
 }
 
-/** A user without a peer means the one of the host. Whether this user may use it is decided by the socket. */
+/**
+ * Finds the host's system-wide peer, for a user who runs no peer. The socket's permissions decide whether this user may
+ * use it.
+ */
 async function peerOfRoot(env: Io['env']): Promise<Place | undefined> {
   const dataDir = defaultDataDir(env, true)
   let found: Place = { socket: join(dataDir, SOCKET_NAME), dataDir, viewerSocket: VIEWER_SOCKET }

@@ -1,18 +1,24 @@
-/** Changes that build on a spec that the command has read. A merge patch replaces a whole list, so it could undo another command's change. */
+/**
+ * Guards read-modify-write changes of a spec against concurrent changes. A merge patch replaces a whole list, so it
+ * could undo another command's change.
+ */
 import { specChangesFor } from '../vm/rule-changes.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec-conflicts.ts'
 import type { Protection, RuleChange } from '../vm/spec-protection.ts'
 import { envelopeOf, unlessOlder } from './failures.ts'
 import type { Session } from './session.ts'
 
-/** The parameters of `vm.set` that make it fail unless the VM still has this spec. */
+/** Returns the parameters of `vm.set` that make it fail unless the VM still has this spec. */
 export type Bind = (spec: object) => Promise<{ ifDigest?: string }>
 
 export const boundTo: Bind = async (spec) => ({
   ifDigest: (await import('../vm/spec-digest.ts')).digestOf(spec),
 })
 
-/** Runs `change`, which reads the spec and sends its patch, again while other changes come between the two. */
+/**
+ * Runs `change`, which reads a spec and sends a patch. Retries it if another command changes the spec between the read
+ * and the patch.
+ */
 export async function retryOnConflict<T>(session: Session, change: (bind: Bind) => Promise<T>): Promise<T> {
   let bind = boundTo
   for (let attempt = 1; ; attempt++) {
@@ -28,7 +34,7 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
   }
 }
 
-/** Returns the rule in force afterwards. */
+/** Changes a VM's protection rule, and returns the rule in force afterwards. */
 export async function changeRule(session: Session, name: string, change: RuleChange): Promise<Protection> {
   const rule = await unlessOlder(session.get('vm.protect', { name, ...change }))
   if (rule !== undefined) return rule

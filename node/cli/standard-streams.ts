@@ -1,8 +1,10 @@
 /**
- * Passes standard input to the peer, or what it sends to standard output, over a unix socket of this command
- * (storage/files/import/pipe-frames.ts). The peer opens it like a file, so it sees the same folders as this command.
+ * Streams standard input to the peer, or the peer's data to standard output, over a unix socket of this command
+ * (storage/files/import/pipe-frames.ts). The peer opens the socket by its path, so it must see the same folders as this
+ * command.
  *
- * A peer at another machine names a socket of its own, and passes on what comes over a connection (node/endpoints/control/operators.ts).
+ * A peer on another machine names a socket of its own, and relays the data of a network connection to it
+ * (node/endpoints/control/operators.ts).
  */
 import { once } from 'node:events'
 import { fstatSync } from 'node:fs'
@@ -57,13 +59,14 @@ export async function withSocket(
       socket.destroy()
     }
   }
-  // Other users can enter the folder and not list it: the peer may run as another user, and knows the name.
+  // Other users may enter the folder but not list it. The peer may run as another user, and is told the socket's random
+  // name.
   const folder = await mkdtemp(join(tmpdir(), 'godwit-'))
   const path = join(folder, crypto.randomUUID())
   const served = Promise.withResolvers<void>()
   const server = createServer((socket) => {
     server.close()
-    // The job tells why it has failed.
+    // A stream error is dropped here, because the job reports why it has failed.
     served.resolve(serve(socket).catch(() => void socket.destroy()))
   })
   try {

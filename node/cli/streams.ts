@@ -4,17 +4,20 @@
  */
 import { exit } from '../../protocols/exit.ts'
 
-/** Must be called before anything is written. */
+/** Handles write errors of stdout and stderr. Call it before anything is written. */
 export function watchStreams(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') exit(0)
     process.stderr.write(`godwit: standard output: ${error.message}\n`, () => exit(1))
   })
-  // The failure cannot be reported, and the command can still finish its work.
+  // Errors of stderr are ignored: they cannot be reported, and the command can still finish its work.
   process.stderr.on('error', () => {})
 }
 
-/** Not process.exitCode: a library that keeps a handle open must not keep a command from ending. */
+/**
+ * Flushes the output and exits. Setting process.exitCode is not enough, because a library's open handle would keep the
+ * process alive.
+ */
 export async function exitWith(code: number): Promise<never> {
   await Promise.all([process.stdout, process.stderr].map(written))
   exit(code)

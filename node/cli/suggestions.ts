@@ -2,8 +2,8 @@
 import type { Command as Parser } from 'commander'
 
 /**
- * What the commands of other tools for VMs and containers are called here, where their meaning is not the same. Where it is, they are
- * aliases (commands.ts).
+ * Maps commands of other VM and container tools to the nearest Godwit command. Commands with exactly the same meaning
+ * are aliases instead (commands.ts).
  */
 const OTHER_TOOLS: Readonly<Record<string, string>> = {
   attach: 'console',
@@ -26,7 +26,10 @@ const OTHER_TOOLS: Readonly<Record<string, string>> = {
   update: 'set',
 }
 
-/** A command line that continues that of `parser`: `stop --kill`, or `vm start` for `godwit start`. */
+/**
+ * Returns the words to suggest in place of the unknown `word`: `stop --kill` for `vm kill`, or `vm start` for `godwit
+ * start`.
+ */
 export function suggestionFor(parser: Parser, word: string): string | undefined {
   const near = nearest(word, namesIn(parser))
   if (near !== undefined) return near
@@ -44,7 +47,7 @@ export function suggestionFor(parser: Parser, word: string): string | undefined 
 const namesIn = (parser: Parser): string[] =>
   parser.commands.flatMap((each) => [each.name(), ...each.aliases()])
 
-/** A known word that begins with `typed`, or differs from it by one typing mistake. */
+/** Returns a known word that begins with `typed`, or differs from it by one typing mistake. */
 function nearest(typed: string, known: readonly string[]): string | undefined {
   const slips = (word: string): Set<string> => {
     const made = new Set<string>([word])

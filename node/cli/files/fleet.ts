@@ -104,8 +104,8 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const rows = new Set(all.sites.map((site) => site.name))
   const newest = published.files.at(-1)
   const isForeign = newest !== undefined && (await isUnvouched(session, newest))
-  // A revision that this operator signs does not inherit the pruned sites of a revision that the operator has not
-  // vouched for. --prune must ask for them again.
+  // If no known signer has signed the newest revision, its pruned sites are not carried into a signed revision. --prune
+  // must ask for them again.
   const pruned = isForeign ? {} : (current?.pruned ?? {})
   const leaving = [
     ...new Set([

@@ -1,4 +1,7 @@
-/** The document of a VM: a spec, and where it is created. What is applied to an existing one: node/vm/applied-spec.ts. */
+/**
+ * The document of a VM: a spec, and where the VM is created. node/vm/applied-spec.ts decides which keys are applied to
+ * an existing VM.
+ */
 import { z } from 'zod'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { checkValue } from '../../base/config/yaml.ts'
@@ -113,7 +116,7 @@ async function plan(world: World, written: Written): Promise<Plan> {
   try {
     return await planned(appliedOf(spec, site))
   } catch (error) {
-    // A site of an older version keeps no record.
+    // A site of an older release cannot store the `applied` record, so the plan is repeated without the record.
     const failure = failureOf(error)
     if (
       !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
@@ -127,10 +130,10 @@ async function plan(world: World, written: Written): Promise<Plan> {
 async function show({ session }: World, site: string | undefined, name: string): Promise<Shown | undefined> {
   try {
     const named = await session.get('vm.show', { name: inSite(site, name) }, ANSWER_MS)
-    // Under the site that it has left, a VM is shown as its move has recorded it.
+    // A moving VM is looked up again by id, because the site that it has left shows only what the move recorded.
     const shown =
       named.vm.state === 'moving' ? await session.get('vm.show', { name: named.vm.id }, ANSWER_MS) : named
-    // The name may be the beginning of an id.
+    // The name is compared, because `vm.show` also matches the prefix of an id.
     return shown.vm.name === name && shown.vm.site === (site ?? shown.vm.site) ? shown : undefined
   } catch (error) {
     const failure = failureOf(error)
@@ -149,10 +152,10 @@ async function fleetOf(world: World, { vm }: Shown): Promise<string | undefined>
   return undefined
 }
 
-/** A VM that was moved to another site must not be made a second time. */
+/** Finds the document's VM if it was moved to another site, so that `apply` does not create it a second time. */
 async function movedAway(world: World, { site, spec: { name } }: Written): Promise<Shown | undefined> {
   if (site === undefined) return undefined
-  // The id of a VM begins with that of the site that created it.
+  // A VM's id begins with the id of the site that created the VM.
   const home = world.sites.find((each) => each.name === site)?.id ?? ''
   for (const vm of await world.list('vm.list')) {
     if (vm.name !== name || world.declares('vm', inSite(vm.site, name))) continue
@@ -201,7 +204,7 @@ async function create(
       .catch(async (error: unknown) => {
         const failure = failureOf(error)
         if (failure.code !== 'NOT_FOUND' || failure.what !== 'image') throw error
-        // One that another site has is downloaded.
+        // A missing image is no error if another site has it, because `apply` downloads it.
         await session.get('image.search', { name: failure.name }, ANSWER_MS)
       }),
   )
@@ -272,14 +275,17 @@ async function update(
   return { ...found, apply: () => session.get('vm.set', order, ANSWER_MS) }
 }
 
-/** A volume keeps its size where the file names none. */
+/** Returns the file's disks, with the live size for each volume whose size the file omits. */
 const withSizesOf = (live: NewSpec, { disks }: NewSpec): NewSpec['disks'] =>
   disks.map((disk) => ({
     sizeMiB: live.disks.find(({ volume }) => volume && volume === disk.volume)?.sizeMiB,
     ...disk,
   }))
 
-/** @returns Notes. */
+/**
+ * Throws if the file's cloud-init data differs from the existing VM's.
+ * @returns Notes for the operator.
+ */
 async function compareCloudInit(
   { session }: World,
   { source, spec }: Written,
@@ -287,7 +293,7 @@ async function compareCloudInit(
 ): Promise<string[]> {
   if (spec.cloudInit === undefined) return []
   const { userData: wanted } = spec.cloudInit
-  // Only the VM's own site may read it, and the question would wake a host.
+  // Only the VM's own site may read the user data. A sleeping host is not asked, because the request would wake it.
   const stored =
     live.cloudInit && vm.hostState !== 'asleep'
       ? await session
@@ -317,7 +323,10 @@ async function compareCloudInit(
   )
 }
 
-/** Keys for a dry run, without what these files have yet to make: the site would refuse before it has looked for a host. */
+/**
+ * Returns spec keys for a dry run that omit the dependencies and the project that these files have yet to create.
+ * Otherwise the site would refuse the VM before looking for a host.
+ */
 async function withoutFuture(world: World, { site, spec }: Written): Promise<object> {
   return {
     dependsOn: spec.dependsOn.filter(
@@ -327,7 +336,10 @@ async function withoutFuture(world: World, { site, spec }: Written): Promise<obj
   }
 }
 
-/** Accepts a refusal that an earlier document removes. Others get the key that they are about. */
+/**
+ * Runs a dry run, and ignores a refusal that applying an earlier document will resolve. Other refusals are reported at
+ * the key that caused them.
+ */
 async function dryRun<T>(
   world: World,
   { site, source, spec }: Written,

@@ -1,6 +1,6 @@
 /**
- * `godwit vm console`: the serial console of a guest, on a terminal or between pipes. On a terminal it goes on over a move, a restart and a
- * lost connection, until the person leaves or the VM is shut down.
+ * `godwit vm console`: the serial console of a guest, on a terminal or between pipes. On a terminal the session
+ * survives a move, a restart and a lost connection, until the person leaves or the VM is shut down.
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
@@ -20,15 +20,15 @@ import {
 } from './visit.ts'
 import { INTERRUPTED } from '../failures.ts'
 
-/** Ctrl-], as in telnet and virsh. */
+/** The key that leaves the console: Ctrl-], as in telnet and virsh. */
 const LEAVE = 0x1d
 /** Between pipes, the console ends when the guest was silent for so long after the end of the input. */
 const SILENCE_MS = 2_000
-/** Between attempts to return. */
+/** The delay between attempts to reconnect. */
 const PAUSE_MS = 1_000
-/** A move over a slow link may keep a guest off for minutes. */
+/** How long the console tries to reconnect. A move over a slow link may keep a guest off for minutes. */
 const AWAY_MS_MAX = 600_000
-/** A viewer who may not type, and does, is told so at most once in this time, not for each key. */
+/** A viewer who types without having the keyboard is reminded of that at most once in this interval. */
 const REMINDER_MS = 5_000
 
 type Exit = 'left' | 'silent' | 'signal' | 'ended' | 'off'
@@ -61,10 +61,10 @@ class Visitor {
   readonly #exit = Promise.withResolvers<Exit>()
   #stream: GuestStream | undefined
   #heardMs: number
-  /** Who types on the console; undefined before the host has said it. */
+  /** The user who has the console's keyboard, or undefined until the host has reported that. */
   #typist: string | undefined
   #remindedMs = 0
-  /** Input waits here for the guest to take what was sent before. */
+  /** Whether input is paused until the guest has consumed the earlier input. */
   #isBehind = false
 
   constructor(session: Session, terminal: Terminal) {
@@ -72,14 +72,17 @@ class Visitor {
     this.#terminal = terminal
     this.#name = lastingName(session)
     this.#heardMs = session.io.nowMs()
-    // What comes through a pipe waits for the guest. Keys do not: one of them leaves.
+    // Piped input is paused until the guest is connected. A terminal is always read, so that Ctrl-] works.
     if (!terminal.isTty) terminal.pause()
     terminal.onInput((bytes) => this.#type(bytes))
     terminal.onSignal(() => this.#exit.resolve('signal'))
     terminal.onEnd(() => void this.#untilSilent())
   }
 
-  /** @throws GodwitError why the console cannot be reached. */
+  /**
+   * Runs the console until it ends, and reconnects on a terminal.
+   * @throws GodwitError if the console cannot be reached.
+   */
   async stay(first: Ticket): Promise<Exit> {
     const { io } = this.#session
     let ticket: Ticket | undefined = first
@@ -91,7 +94,7 @@ class Visitor {
         const end = await this.#talk(ticket)
         if (typeof end === 'string') return end
         failure = end
-        // The host has let this person in, so the guest was there.
+        // The host reports the typist only after a successful connection, so the reconnect timeout starts over.
         if (this.#typist !== undefined) lostMs = undefined
         else if (lostMs === undefined) throw failure
         this.#typist = undefined
@@ -111,7 +114,7 @@ class Visitor {
     }
   }
 
-  /** Resolves with the failure when the connection with the guest ends. */
+  /** Runs one connection to the guest. Resolves with the reason to exit, or with the failure that ended the connection. */
   async #talk(ticket: Ticket): Promise<Exit | GodwitError> {
     const closed = Promise.withResolvers<GodwitError | undefined>()
     let stream: GuestStream | undefined
@@ -137,12 +140,15 @@ class Visitor {
     this.#stream = undefined
     stream.close()
     if (this.#terminal.isTty) this.#isBehind = false
-    // A full window may have paused it.
+    // Input may have been paused by a full flow-control window.
     this.#terminal.resume()
     return end ?? lostPeer(this.#session, ticket)
   }
 
-  /** A host of an earlier version drops what comes before it has said who types. */
+  /**
+   * Resumes reading input once the host is ready. A host of an older release drops input that arrives before it has
+   * reported the typist.
+   */
   #takeInput(): void {
     const isReady = this.#stream !== undefined && (this.#terminal.isTty || this.#typist !== undefined)
     if (isReady && !this.#isBehind) this.#terminal.resume()
@@ -179,7 +185,10 @@ class Visitor {
     this.#sayTypist()
   }
 
-  /** Why input does not reach the guest. A person is told and may take over; a script must not go on. */
+  /**
+   * Returns why input would not reach the guest, which makes a script fail. A user at a terminal only gets a note, and
+   * may take over.
+   */
   #whyUnheard(): Failure | undefined {
     if (this.#typist === undefined || this.#typist === 'you' || this.#session.has('watchOnly'))
       return undefined
@@ -189,7 +198,7 @@ class Visitor {
     return { code: 'BUSY', vm, by: `${this.#typist}, who types on its console; --take takes it over` }
   }
 
-  /** After the end of the input. */
+  /** After the end of the input, waits until the guest is silent, and then ends the console. */
   async #untilSilent(): Promise<void> {
     const { io, timeoutMs } = this.#session
     const endMs = io.nowMs() + timeoutMs
@@ -222,7 +231,7 @@ class Visitor {
       this.#note('[this guest was started by an older version: it can be watched only, until its next start]')
   }
 
-  /** On a line of its own; a terminal in raw mode needs the carriage return. */
+  /** Prints a note on a line of its own. A terminal in raw mode needs the carriage return. */
   #note(text: string): void {
     const end = this.#terminal.isTty ? '\r\n' : '\n'
     if (!this.#session.has('quiet')) this.#session.io.err(`${end}${clean(text)}${end}`)

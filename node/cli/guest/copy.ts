@@ -34,7 +34,7 @@ type Ask = (more?: object) => Promise<Ticket>
 async function copyIn(session: Session, ask: Ask, typed: string): Promise<number> {
   const path = await realpath(resolve(session.io.cwd, typed)).catch(() => usage(`there is no file ${typed}`))
   const isContent = /(^|\/)\.$/.test(typed)
-  // The folder itself brings its owner and mode along.
+  // Archiving `.` also copies the folder's own owner and mode, so without --archive only its entries are listed.
   const content = async (): Promise<string[]> => (session.has('archive') ? ['.'] : readdir(path))
   const names = isContent ? await content() : [basename(path)]
   const ticket = await ask({ entry: isContent ? '.' : basename(path) })
@@ -44,7 +44,7 @@ async function copyIn(session: Session, ask: Ask, typed: string): Promise<number
   return carry(session, ticket, tar, 'sends')
 }
 
-/** Nothing is replaced until all has arrived. */
+/** Copies files out of a container. No local file is replaced until all files have arrived. */
 async function copyOut(session: Session, ask: Ask, path: string, typed: string): Promise<number> {
   if (typed === '-') usage('vm cp does not write to standard output: name a file or a folder')
   const named = resolve(session.io.cwd, typed)
@@ -67,7 +67,10 @@ async function copyOut(session: Session, ask: Ask, path: string, typed: string):
   return bytes
 }
 
-/** Merges folders. Refuses to replace a folder, a device or the like, and anything by a folder. */
+/**
+ * Returns the renames that move `from` to `to`, merging folders. It refuses to replace a folder or a special file, and
+ * to replace anything with a folder.
+ */
 async function renamesFor(from: string, to: string): Promise<[string, string][]> {
   const [source, found] = [await lstat(from), await lstat(to).catch(() => undefined)]
   if (found === undefined) return [[from, to]]
@@ -76,7 +79,7 @@ async function renamesFor(from: string, to: string): Promise<[string, string][]>
       ? [[from, to]]
       : usage(`${to} is no file, and a file cannot replace it`)
   if (!found.isDirectory()) usage(`${to} is no folder, and a folder cannot replace it`)
-  // Its entries leave it, also if the container could only read it.
+  // The folder must be writable to move its entries out, even if it was read-only in the container.
   await chmod(from, 0o700)
   const all = await Promise.all(
     (await readdir(from)).map((name) => renamesFor(join(from, name), join(to, name))),
@@ -84,7 +87,10 @@ async function renamesFor(from: string, to: string): Promise<[string, string][]>
   return all.flat()
 }
 
-/** Succeeds only if both programs do. @returns The size of the archive. */
+/**
+ * Streams an archive between the local tar and the remote tar, and succeeds only if both do.
+ * @returns The size of the archive.
+ */
 async function carry(
   session: Session,
   ticket: Ticket,
@@ -101,7 +107,8 @@ async function carry(
   const here = once(tar, 'close').then(
     ([status]) => status === 0 || usage(said.split('\n')[0] || 'tar has failed'),
   )
-  // After a failure of this tar the other one gets no end, so it takes no partial archive for a whole one.
+  // If the local tar fails, the remote tar gets no end of stream, so it cannot mistake a partial archive for a complete
+  // one.
   here.catch(there.reject)
   const stream = await visit(session, ticket, {
     data(part) {

@@ -1,4 +1,4 @@
-/** `godwit vm exec`: a command in a guest, through its QEMU agent. */
+/** `godwit vm exec`: runs a command in a guest, through its QEMU agent. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
 import { INTERRUPTED, SIGNALLED, usage } from '../failures.ts'
@@ -10,11 +10,14 @@ import type { GuestControl } from '../../../protocols/guest/stream.ts'
 type Result = Extract<GuestControl, { kind: 'exit' }>
 type End = Result | { readonly failure: GodwitError | undefined } | { readonly interrupted: true }
 
-/** A script may have a standard input that never ends. */
+/** The time after which a note says that the command waits for input. A script's standard input may never end. */
 const WAITING_MS = 3_000
 const WAITING = 'waiting for the end of standard input; a command that needs none: add </dev/null'
 
-/** @param words The command and its arguments. A single word with blanks is a line for the guest's shell. */
+/**
+ * Runs a command in the guest, and returns its exit status.
+ * @param words The command and its arguments. A single word with blanks is a line for the guest's shell.
+ */
 export async function runExec(session: Session, words: readonly string[]): Promise<number> {
   const [line = ''] = words
   const command = words.length === 1 && /\s/.test(line) ? ['/bin/sh', '-c', line] : words
@@ -66,7 +69,7 @@ export async function runExec(session: Session, words: readonly string[]): Promi
   return signal === undefined ? code & 0xff : SIGNALLED + signal
 }
 
-/** The bytes as they are: they may be an archive. */
+/** Writes the guest's output unchanged, because it may be binary, such as an archive. */
 function write({ io }: Session, stream: 'out' | 'err', bytes: Uint8Array): void {
   if (bytes.length === 0) return
   if (io.bytes !== undefined) io.bytes(stream, bytes)
@@ -80,7 +83,7 @@ async function readInput(session: Session): Promise<Uint8Array> {
   const silent = io.sleep(timeoutMs).then(() => {
     throw new GodwitError({ code: 'TIMEOUT', what: 'standard input', afterMs: timeoutMs })
   })
-  // It may win long after the input has ended.
+  // The timeout may fire long after the input has ended, and must not become an unhandled rejection.
   silent.catch(() => {})
   const input = await Promise.race([io.readAll(EXEC_INPUT_BYTES_MAX), silent])
   clearTimeout(waiting)

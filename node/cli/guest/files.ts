@@ -1,4 +1,4 @@
-/** `godwit vm files`: lists a directory of a recovery point, or passes one of its files on as it arrives. */
+/** `godwit vm files`: lists a directory of a recovery point, or streams one of its files. */
 import { resolve } from 'node:path'
 import { PassThrough, type Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -10,7 +10,7 @@ import type { Session } from '../session.ts'
 import { localTime } from '../input/times.ts'
 import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
 
-/** Of a list, which is held in memory to be sorted: a million files. */
+/** The largest directory listing, about a million files. A listing is held in memory to be sorted. */
 const LIST_BYTES_MAX = 256 * 1024 ** 2
 
 export async function runFiles(session: Session, choice: Choice | undefined): Promise<number> {
@@ -42,14 +42,17 @@ export async function runFiles(session: Session, choice: Choice | undefined): Pr
   }
 }
 
-/** `content` ends only if all has arrived. The holder sends more as it is read. */
+/**
+ * Passes the remote data to `use` as a stream, which ends normally only if all data has arrived. The peer that holds
+ * the point sends more as the stream is read.
+ */
 async function receive(
   session: Session,
   ticket: Ticket,
   use: (content: Readable) => Promise<void>,
 ): Promise<void> {
   const { io, timeoutMs } = session
-  // `use` gets the error when it reads.
+  // The error event is ignored here, because `use` gets the error when it reads.
   const content = new PassThrough().on('error', () => {})
   const fail = (error: unknown): void => void (content.writableEnded || content.destroy(error as Error))
   const stream = await visit(session, ticket, {
@@ -94,7 +97,7 @@ async function print({ io }: Session, content: Readable): Promise<void> {
   for await (const part of content as AsyncIterable<Buffer>) io.bytes('out', part)
 }
 
-/** The file appears complete or not at all. Only its owner may read it: in the guest it may have been a secret. */
+/** Writes the file atomically. Only its owner may read it, because it may have been a secret in the guest. */
 async function save(session: Session, content: Readable, path: string): Promise<void> {
   let bytes = 0
   await writeWhole(

@@ -1,4 +1,4 @@
-/** `godwit vm forward`: a port of this machine, or its standard streams, as a way to a TCP port of a guest. */
+/** `godwit vm forward`: forwards a local port, or standard input and output, to a TCP port of a guest. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, isIP, type Socket } from 'node:net'
 import type { Readable, Writable } from 'node:stream'
@@ -9,11 +9,11 @@ import { envelopeOf, INTERRUPTED, printError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, PASSING, type Ticket, untilInterrupted, visit } from './visit.ts'
 
-/** Between attempts while the VM moves, or a peer restarts. */
+/** The delay between connection attempts while the VM moves or a peer restarts. */
 const AGAIN_MS = 250
 
 type Ends = { readonly input: Readable; readonly output: Writable }
-/** `name` is the VM's id: another VM may get its name. */
+/** The guest port to connect to. `name` holds the VM's id, because another VM may take over the name. */
 type Target = { readonly name: string; readonly port: number }
 
 export async function runForward(session: Session): Promise<number> {
@@ -60,13 +60,13 @@ async function serve(session: Session, target: Target, client: Socket): Promise<
   } catch (error) {
     if (client.destroyed) return
     session.note(printError(envelopeOf(error, session.peer), false).trim())
-    // A plain close would pass for the end of the data.
+    // An unfinished connection is reset, because the client would take a normal close for the end of the data.
     if (client.writableEnded) client.destroySoon()
     else client.resetAndDestroy()
   }
 }
 
-/** Carries one connection to its end. Each asks anew where the VM is. */
+/** Forwards one connection until it ends. Each connection looks up the VM's host again. */
 async function carry(session: Session, target: Target, ends: Ends, first?: Ticket): Promise<void> {
   const untilMs = session.io.nowMs() + session.timeoutMs
   const state = { isConnected: false }
@@ -89,7 +89,10 @@ async function carry(session: Session, target: Target, ends: Ends, first?: Ticke
   }
 }
 
-/** Nothing is read from the input before the guest has accepted, so another attempt loses nothing. */
+/**
+ * Makes one attempt to connect and forward. No input is read before the guest accepts the connection, so a retry loses
+ * no data.
+ */
 async function attempt(
   session: Session,
   ticket: Ticket,
@@ -103,7 +106,8 @@ async function attempt(
     drained: () => joined?.drained(),
     ended() {
       if (!session.has('stdio')) joined?.ended()
-      // The reader of standard output sees its end only when this process exits.
+      // With --stdio the command ends here, because the reader of standard output sees EOF only when this process
+      // exits.
       else if (!input.readableEnded) end.resolve('done')
     },
     control({ kind }) {

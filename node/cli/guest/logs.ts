@@ -1,6 +1,6 @@
 /**
- * `godwit vm logs -f`: what a guest writes on its serial console, until Ctrl-C. It asks again and again, so it goes on over a restart of a
- * peer, a cut link and a move of the VM.
+ * `godwit vm logs -f`: prints a guest's serial console until Ctrl-C. It polls, so it survives a restart of a peer, a
+ * cut link and a move of the VM.
  */
 import { SCHEMA } from '../../endpoints/control/envelope.ts'
 import { clean, jsonText } from '../../base/text.ts'
@@ -38,8 +38,8 @@ export async function followLogs(session: Session, lines: number): Promise<numbe
 }
 
 /**
- * Prints whole lines, so that no escape sequence is cut: what a terminal would obey is removed from each. A line that has not grown
- * since the last look, such as a question, is printed as far as it is there.
+ * Prints whole lines, so that no escape sequence is split, and removes terminal control sequences from each line. An
+ * incomplete line that has not grown since the last poll, such as a prompt, is printed as it is.
  */
 function linePrinter(session: Session): { take(text: string): void; end(): void } {
   const { isText } = session
@@ -49,7 +49,7 @@ function linePrinter(session: Session): { take(text: string): void; end(): void 
     const text = clean(whole)
     if (!isText)
       return session.io.out(`${jsonText({ schema: SCHEMA, kind: 'log-line', item: { line: text } })}\n`)
-    // What is there of it already is not printed twice.
+    // The part of the line that is already printed is not repeated.
     session.io.out(`${text.startsWith(printed) ? text.slice(printed.length) : `\n${text}`}\n`)
   }
   return {

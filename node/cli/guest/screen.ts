@@ -12,11 +12,11 @@ import type { GodwitError } from '../../../protocols/errors.ts'
 type Viewer = Pick<Terminal, 'onInput' | 'onSignal' | 'pause' | 'resume' | 'write'>
 
 const VIEWERS_MAX = 8
-/** Viewers count displays from here. */
+/** The standard VNC ports. Viewers count display numbers from the first port. */
 const PORT = { first: 5900, last: 5999 }
 
 export async function runScreen(session: Session): Promise<number> {
-  // The page of `godwit ui` is a viewer itself.
+  // The page of `godwit ui` is a VNC viewer itself, so no port is opened for it.
   if (session.io.terminal !== undefined) return relay(session, session.word('vm'), session.io.terminal())
   const { host, vm } = await greeted(session)
   if (process.platform !== 'linux')
@@ -32,7 +32,7 @@ export async function runScreen(session: Session): Promise<number> {
   return INTERRUPTED
 }
 
-/** Waits for the screen's greeting, so that a guest without one is a failure of the command and not of the viewer. */
+/** Waits for the VNC greeting, so that a guest without a screen makes this command fail, instead of the viewer. */
 async function greeted(session: Session): Promise<{ host: string; vm: string }> {
   const ticket = await askForTicket(session, 'vm.screen', {})
   const greeting = Promise.withResolvers<void>()
@@ -66,7 +66,10 @@ async function serve(session: Session, name: string, socket: Socket): Promise<vo
   socket.destroySoon()
 }
 
-/** Until the viewer leaves, or the guest ends or moves. @throws GodwitError if the screen has sent nothing. */
+/**
+ * Relays the screen until the viewer leaves, or the guest ends or moves.
+ * @throws GodwitError if the screen has sent nothing.
+ */
 async function relay(session: Session, name: string, viewer: Viewer): Promise<number> {
   const ticket = await askForTicket(session, 'vm.screen', { name })
   const ended = Promise.withResolvers<GodwitError | undefined>()
@@ -88,7 +91,10 @@ async function relay(session: Session, name: string, viewer: Viewer): Promise<nu
   return 0
 }
 
-/** Every user of this machine can open the port, and only the one who typed the command may see the screen. */
+/**
+ * Returns whether the connection comes from root or from the user who typed the command. Every local user can connect
+ * to the port, but only these may see the screen.
+ */
 function isOwn({ remotePort = 0, localPort = 0 }: Socket): boolean {
   const hex = (port: number): string => port.toString(16).toUpperCase().padStart(4, '0')
   const ends = ` 0100007F:${hex(remotePort)} 0100007F:${hex(localPort)} `
@@ -99,7 +105,7 @@ function isOwn({ remotePort = 0, localPort = 0 }: Socket): boolean {
   return uid === process.getuid?.() || uid === 0
 }
 
-/** The first free port of those that viewers try; another when all are taken. */
+/** Listens on the first free standard VNC port, or on any free port if all are taken. */
 async function listen(server: Server): Promise<number> {
   for (let port = PORT.first; port <= PORT.last; port++) if (await opens(server, port)) return port
   await opens(server, 0)

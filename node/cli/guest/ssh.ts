@@ -9,7 +9,8 @@ import { askForTicket } from './visit.ts'
 
 export async function runSsh(session: Session): Promise<number> {
   const [, user, name] = /^(?:(.+)@)?([^@]+)$/.exec(session.word('vm')) ?? usage('write VM or USER@VM')
-  // A refusal has its own exit status here; from the proxy it would be ssh's 255.
+  // Access is checked before ssh starts, so that a refusal keeps its own exit status. From the proxy it would become
+  // ssh's 255.
   const { id, vm } = await askForTicket(session, 'vm.forward', { name, port: 22 })
   if (![id, vm].every((each) => /^\w[\w.-]*$/.test(each))) usage(`${vm} is no name that ssh takes`)
   const given = { ...session.flags, timeout: session.text('timeout') } as Record<string, unknown>
@@ -17,7 +18,8 @@ export async function runSsh(session: Session): Promise<number> {
     typeof given[flag] === 'string' ? [`--${flag}=${given[flag]}`] : [],
   )
   const proxy = [process.execPath, process.argv[1] ?? '', ...flags, 'vm', 'forward', id, '--stdio']
-  // The id outlasts moves and renames, and a new VM of the same name has another. Shared connections go by HostName.
+  // The host key is stored under the VM's id, which survives moves and renames, and differs for a new VM of the same
+  // name. HostName is set too, because ssh shares connections by it.
   const alias = `${id.toLowerCase()}.godwit`
   const args = [
     `-oProxyCommand=${proxy.map(quoted).join(' ')} %p`,
@@ -37,7 +39,10 @@ export async function runSsh(session: Session): Promise<number> {
   return code ?? SIGNALLED + constants.signals[signal]
 }
 
-/** For the shell that runs the proxy, after ssh has expanded `%`. On Windows there is no shell, and no path has a double quote. */
+/**
+ * Quotes a word for the shell that runs the proxy, after ssh has expanded `%`. On Windows there is no shell, and no
+ * path has a double quote.
+ */
 function quoted(word: string): string {
   const whole = process.platform === 'win32' ? `"${word}"` : `'${word.replaceAll("'", String.raw`'\''`)}'`
   return whole.replaceAll('%', '%%')

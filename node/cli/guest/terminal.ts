@@ -1,24 +1,27 @@
-/** The terminal or the pipes of a console: bytes as they are, and a terminal that is as before on every way out. */
+/**
+ * Connects a console to the local terminal or pipes. Bytes pass unchanged, and the terminal is restored however the
+ * command exits.
+ */
 import { spawnSync } from 'node:child_process'
 import { writeSync } from 'node:fs'
 
 export type Terminal = {
-  /** Keys arrive one by one, and Ctrl-C is a key like others. */
+  /** Whether the input is a terminal. It is then in raw mode: keys arrive one by one, and Ctrl-C is an ordinary key. */
   readonly isTty: boolean
   onInput(handler: (bytes: Uint8Array) => void): void
   onEnd(handler: () => void): void
   pause(): void
   resume(): void
-  /** `written` is called once the terminal or pipe has taken it. */
+  /** Writes output, and calls `written` once the terminal or pipe has accepted the bytes. */
   write(bytes: Uint8Array, written: () => void): void
-  /** SIGTERM, SIGHUP; off a terminal SIGINT as well. */
+  /** Calls the handler on SIGTERM, SIGHUP and SIGQUIT, and also on SIGINT if the input is no terminal. */
   onSignal(handler: () => void): void
   close(): void
 }
 
 /**
- * What a program in the guest may have switched on, and a shell does not expect: colours, a hidden cursor, reports of the mouse and of
- * pasted text, keys of applications, another character set, a scroll region.
+ * Resets the terminal modes that a program in the guest may have left on: colours, a hidden cursor, mouse reporting,
+ * bracketed paste, application keys, another character set and a scroll region.
  */
 const RESET =
   '\u001b[0m\u001b[?25h\u001b[?1000;1002;1003;1004;1006;2004l\u001b[?1l\u001b>\u001b(B\u000f\u001b7\u001b[r\u001b8'
@@ -52,7 +55,7 @@ export function openTerminal(): Terminal {
   if (isTty) makeRaw()
   for (const signal of signals) process.on(signal, signalled)
   if (isTty) process.on('SIGCONT', makeRaw)
-  // Also after an exception.
+  // The terminal is also restored after an uncaught exception.
   process.once('exit', restore)
   return {
     isTty,

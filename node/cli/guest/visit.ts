@@ -1,4 +1,7 @@
-/** Opens a stream to a guest: asks for a ticket as for anything else, then connects to the host through the local peer. */
+/**
+ * Opens a stream to a guest. An ordinary API request gets a ticket, and the stream then reaches the host through the
+ * local peer.
+ */
 import { decodeFailure } from '../../../protocols/failure.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
@@ -14,15 +17,15 @@ type Events = {
   drained?(): void
   ended?(): void
   control?(message: GuestControl): void
-  /** The host has said why it gives up. */
+  /** Called when the host reports the failure for which it ends the stream. */
   failed?(failure: GodwitError): void
-  /** Once; `failure`: why the host has closed it, undefined when a connection was lost. */
+  /** Called once when the stream closes. `failure` is the host's reason, or undefined if a connection was lost. */
   closed(failure: GodwitError | undefined): void
 }
 
 const ANSWER_MS = 15_000
 
-/** Temporary failures. */
+/** The codes of transient failures, which are worth a retry. */
 export const PASSING: ReadonlySet<string> = new Set([
   'DAEMON_UNREACHABLE',
   'STOPPING',
@@ -32,10 +35,10 @@ export const PASSING: ReadonlySet<string> = new Set([
   'NO_LEADER',
   'IO',
 ])
-/** A VM that moves to another site is unknown until that site has told the others. */
+/** How long NOT_FOUND is retried. A VM that moves to another site is unknown until that site has published it. */
 const UNKNOWN_MS_MAX = 60_000
 
-/** Whether a VM that was there at `lostMs` may answer again. */
+/** Returns whether a VM that became unreachable at `lostMs` may still answer again after the failure `code`. */
 export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean =>
   PASSING.has(code) || (code === 'NOT_FOUND' && nowMs < lostMs + UNKNOWN_MS_MAX)
 
@@ -47,7 +50,10 @@ export function askForTicket<
   return session.get(method, { name: session.words['vm'], ...(by !== '' && { by }), ...params })
 }
 
-/** The id of the command's VM, for later requests: `site/name` means nothing after a move. The name itself if the id cannot be had. */
+/**
+ * Returns the id of the command's VM for later requests, because `site/name` is wrong after a move. Falls back to the
+ * name if the lookup fails.
+ */
 export function lastingName(session: Session): Promise<string> {
   const name = session.word('vm')
   return session.get('vm.show', { name }, ANSWER_MS).then(
@@ -80,10 +86,13 @@ export async function visit(
   )
 }
 
-/** The connection was lost and the host gave no reason. @returns which peer was lost. */
+/**
+ * Returns the error for a stream that closed without a reason. It probes the local peer to tell whether that peer or
+ * the VM's host was lost.
+ */
 export async function lostPeer(session: Session, { host }: Ticket): Promise<GodwitError> {
   try {
-    // This peer answers it without asking others.
+    // `job.list` serves as the probe, because the local peer answers it without asking other peers.
     await session.ask('job.list', {}, 2_000)
     return new GodwitError({ code: 'PEER_UNREACHABLE', peer: host, afterMs: 0 })
   } catch (error) {
@@ -91,7 +100,10 @@ export async function lostPeer(session: Session, { host }: Ticket): Promise<Godw
   }
 }
 
-/** @throws anything else, which is a bug. */
+/**
+ * Returns `error` if it is a GodwitError.
+ * @throws any other error, which is a bug.
+ */
 export function asFailure(error: unknown): GodwitError {
   if (error instanceof GodwitError) return error
   throw error

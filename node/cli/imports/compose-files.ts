@@ -1,11 +1,11 @@
-/** The files beside a Compose file, as its translator asks for them. */
+/** Gives the Compose translator access to the files that a Compose file refers to. */
 import { isUtf8 } from 'node:buffer'
 import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Project, TextFile } from '../../vm/imports/compose-service.ts'
 import { readText } from '../input/text-input.ts'
 
-/** A folder with more is no configuration. Each of its files is a mount. */
+/** A folder with more entries is not treated as configuration, because each of its files would become a mount. */
 const ENTRIES_MAX = 24
 
 export function filesIn(cwd: string, home = '~'): Project['files'] {
@@ -25,7 +25,7 @@ export function filesIn(cwd: string, home = '~'): Project['files'] {
       try {
         return textsAt(absolute(path), bytesMax)
       } catch {
-        // The import then prints a `vm cp` for it, which root can run.
+        // For an unreadable path the import prints a `vm cp` command instead, which root can run.
         return undefined
       }
     },

@@ -60,7 +60,7 @@ export async function importCompose(session: Session): Promise<number> {
   return 0
 }
 
-/** Those of the shell win. */
+/** Returns the variables of the environment and of the env file. The environment takes precedence. */
 function variablesOf({ io }: Session, file: string | undefined): Variables {
   const shell = {
     get: (name: string) => (Object.hasOwn(io.env, name) ? io.env[name] : undefined),

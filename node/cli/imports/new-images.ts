@@ -1,8 +1,8 @@
 /**
  * The images that one `vm import` makes. Invariant: they keep their names only if the VM is created.
  *
- * A command that is killed, or whose terminal closes, cannot remove them. So a shell of its own waits for the end of this process, and
- * then types the commands that it was given.
+ * A command that is killed, or whose terminal closes, cannot remove them. So a detached shell, the guard, waits for
+ * this process to end, and then runs the cleanup commands that it was given.
  */
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
@@ -14,7 +14,7 @@ import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 
-/** Its lines hold only names of images and ids of jobs. */
+/** The guard's shell script. Its input needs no quoting, because the only variable parts are image names and job ids. */
 const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
 echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
 
@@ -23,7 +23,10 @@ const RESTART_MS = 60_000
 
 type Owner = { readonly project?: string | undefined }
 
-/** Imports a disk for the VM's project alone. A peer that was not restarted after an upgrade knows only shared images. */
+/**
+ * Imports a disk as a private image of the VM's project. Falls back to a shared image if the peer is too old, as when
+ * it was not restarted after an upgrade.
+ */
 export const ofProject = <T>(vm: Owner, start: (project?: string) => Promise<T>): Promise<T> =>
   start(vm.project ?? DEFAULT_PROJECT).catch((error: unknown) => {
     if (!envelopeOf(error, '').message.includes('image.import with project')) throw error
@@ -52,7 +55,11 @@ export class NewImages {
     this.#guard = guard.stdin.on('error', () => {})
   }
 
-  /** @param terms Of `image.import`. @returns The exit status, which is not 0 after Ctrl-C. */
+  /**
+   * Imports `file` as the image `name`, and registers the image for cleanup.
+   * @param terms Further parameters of `image.import`.
+   * @returns The exit status, which is not 0 after Ctrl-C.
+   */
   add(name: string, file: string, terms: object, vm: Owner): Promise<number> {
     return readByPeer(this.#session, file, async (path) => {
       const { job } = await ofProject(vm, (project) =>
@@ -60,7 +67,7 @@ export class NewImages {
       )
       this.#job = job
       this.#guard.write(`job cancel ${job}\nimage rm ${name} --yes\n`)
-      // A job that fails with its peer may have named its image.
+      // The name is recorded before the job ends, because a job whose peer crashes may already have named its image.
       this.#names.push(name)
       try {
         const end = await follow(this.#session, job, { needsCommand: true })
@@ -68,7 +75,7 @@ export class NewImages {
         return exitOf(end)
       } catch (error) {
         const envelope = envelopeOf(error, '')
-        // That image is another command's.
+        // The image with this name belongs to another command, so the cleanup must not remove it.
         if (envelope.code === 'NAME_TAKEN') this.#names.pop()
         throw envelope.next.includes(name)
           ? new Refused({ ...envelope, next: 'the same command again' })
@@ -78,7 +85,7 @@ export class NewImages {
   }
 
   async end(isCreated: boolean): Promise<void> {
-    // After a timeout it still runs.
+    // After a timeout the import job is still running, so it is cancelled.
     if (this.#job !== undefined)
       await this.#session.get('job.cancel', { name: this.#job }, START_MS).catch(() => {})
     if (!isCreated) await this.#removeAll()
@@ -88,12 +95,15 @@ export class NewImages {
   async #removeAll(): Promise<void> {
     const wait = new Wait(this.#session, RESTART_MS)
     while ((await this.#remove()).length > 0) if (!(await wait.again())) break
-    // Once more: a peer that has just restarted may have lacked the newest name.
+    // The removal runs once more, because a peer that has just restarted may not have known the newest name yet.
     const left = await this.#remove()
     if (left.length > 0) this.#session.warn([`images may be left: godwit image rm ${left.join(' ')}`])
   }
 
-  /** @returns The names that it could not remove. */
+  /**
+   * Removes the new images.
+   * @returns The names of the images that could not be removed.
+   */
   async #remove(): Promise<string[]> {
     const ends = await Promise.allSettled(
       this.#names.map((name) => this.#session.get('image.remove', { name }, START_MS)),

@@ -14,14 +14,17 @@ import { type Element, parseXml } from '../../vm/imports/xml.ts'
 import { type Paths, plainFile, type Source, startOf, TEXT_BYTES_MAX, textIn } from './source.ts'
 import type { WorkFiles } from './work-files.ts'
 
-/** Each file stays open. A disk of 1 TiB in chunks of 2 GiB has 512. */
+/** The most files in an OVA, each of which stays open. A disk of 1 TiB in chunks of 2 GiB has 512 files. */
 const ENTRIES_MAX = 900
-/** Of an OVA beyond the disks that it states: discs, logos, variables. It ends one that unpacks without end. */
+/**
+ * The bytes that an OVA may hold beyond its declared disks, for discs, logos and UEFI variables. The limit stops a
+ * decompression bomb.
+ */
 const OTHER_BYTES_MAX = 64 * 1024 * MIB
 const NO_OVA =
   'it is neither an OVA nor the backup of a Proxmox container; godwit image import takes disks and root file systems'
 
-/** The path of a file of the package, by its name. */
+/** Returns the local path of the package's file with this name. */
 type Find = (name: string) => Promise<string | undefined>
 
 export async function openOvf(envelope: Element, file: string | undefined, work: WorkFiles): Promise<Source> {
@@ -40,7 +43,7 @@ export async function openOvf(envelope: Element, file: string | undefined, work:
 export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Source> {
   const entries = entriesOf(stream, '')
   const files = new Map<string, string>()
-  // macOS adds a file ._NAME for each.
+  // Finds a file by its extension, and skips the ._NAME files that macOS adds for every file.
   const named = (end: string): string | undefined =>
     files.keys().find((name) => name.toLowerCase().endsWith(end) && !basename(name).startsWith('._'))
   let [count, roomBytes, hasEnd] = [0, OTHER_BYTES_MAX, false]
@@ -62,7 +65,7 @@ export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Sour
     files.set(name, await work.copy(contentOf(value, stream, '')))
     return true
   }
-  // The standard has the description first, and archives that were made by hand have it anywhere.
+  // The standard puts the .ovf file first, but hand-made archives may have it anywhere.
   while (named('.ovf') === undefined) if (!(await copyNext())) refuse(NO_OVA)
   const description = named('.ovf') ?? ''
   const ovf = readOvf(parseXml(await textAt(files.get(description) ?? '')))
@@ -73,7 +76,7 @@ export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Sour
       while (await copyNext());
       const manifest = files.get(named('.mf') ?? '')
       if (!hasEnd && manifest === undefined) refuse('it is incomplete: its tar archive has no end')
-      // A packed archive has its checksum behind that end.
+      // The rest is read too, because a compressed archive has its checksum after the end of the tar data.
       await stream.skip(TEXT_BYTES_MAX)
       return readFiles(
         ovf,
@@ -85,7 +88,10 @@ export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Sour
   }
 }
 
-/** Twice the capacity leaves room for the tables of any format. */
+/**
+ * Returns the bytes that the declared disks may take. Twice their capacity leaves room for the metadata of any disk
+ * format.
+ */
 const statedBytes = ({ vm }: Ovf): number => vm.disks.reduce((sum, { bytes = 0 }) => sum + 2 * bytes, 0)
 
 const textAt = async (path: string): Promise<string> => textIn(await startOf(path, TEXT_BYTES_MAX + 1))
@@ -117,7 +123,10 @@ async function readFiles(
   return paths
 }
 
-/** @returns The paths that the manifest has a sum for. */
+/**
+ * Verifies the checksums in the manifest.
+ * @returns The paths that the manifest has a checksum for.
+ */
 async function checkSums(
   { references }: Ovf,
   find: Find,
@@ -137,7 +146,10 @@ async function checkSums(
   return summed
 }
 
-/** Some programs write a name as in a URL. */
+/**
+ * Returns the path of a file, or the paths of its chunks. The name is also tried URL-decoded, because some programs
+ * encode it.
+ */
 async function piecesOf(name: string, isChunked: boolean, find: Find): Promise<string[]> {
   const pieces: string[] = []
   for (;;) {

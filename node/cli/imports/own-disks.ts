@@ -1,4 +1,7 @@
-/** The disks of a VM that Godwit has exported, as images NAME-disk0 and so on. They stay after a failure, so that a repeat stores nothing twice. */
+/**
+ * Imports the disks of a VM that Godwit has exported, as the images NAME-disk0 and so on. The images stay after a
+ * failure, so that a retry stores nothing twice.
+ */
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { JobEnd } from '../waits/job.ts'
@@ -6,8 +9,10 @@ import type { JobEnd } from '../waits/job.ts'
 type Disk = NewSpec['disks'][number]
 
 /**
- * @param importDisk Runs the job `image.import` for the disk at that index. Undefined for a disk without data.
- * @returns The disks with the ids of their images, because another import may take the names. The exit status after Ctrl-C.
+ * Imports each disk of the spec as an image.
+ * @param importDisk Runs the job `image.import` for the disk at that index. Returns undefined for a disk without data.
+ * @returns The disks with the ids of their images, because another import may take the names. After Ctrl-C, returns the
+ * exit status.
  */
 export async function importDisks(
   spec: Pick<NewSpec, 'disks' | 'name'>,

@@ -29,9 +29,9 @@ async function readDevices(vma: Vma, stream: ByteStream, work: WorkFiles): Promi
     await file.handle.truncate(bytes)
     files.set(name, file)
   }
-  // An extent has less.
+  // The data of one VMA extent is always smaller than this buffer.
   const blocks = Buffer.alloc(4 * MIB)
-  // To the very end, where a packed backup has its checksum.
+  // The stream is read to its very end, where a compressed backup has its checksum.
   while (vma.doneBytes < vma.totalBytes || (await stream.peek(1)).length > 0) {
     const { bytes, runs } = vma.extent(await stream.read(EXTENT_HEAD_BYTES))
     if ((await stream.readInto(blocks.subarray(0, bytes))) < bytes) vma.incomplete()
@@ -41,7 +41,10 @@ async function readDevices(vma: Vma, stream: ByteStream, work: WorkFiles): Promi
   return new Map([...files].map(([name, { path }]) => [name, path]))
 }
 
-/** Undefined for another archive. vzdump writes the configuration first. The peer checks the entries as it converts them. */
+/**
+ * Opens the backup of a Proxmox container, or returns undefined for any other tar archive. Only the start is read,
+ * because vzdump writes the configuration first. The peer checks the entries as it converts them.
+ */
 export async function openContainerBackup(stream: ByteStream, work: WorkFiles): Promise<Source | undefined> {
   const start = new ByteStream(Readable.from([await stream.peek(MIB)]))
   const files = new Map<string, string>()

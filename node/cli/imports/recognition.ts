@@ -1,4 +1,4 @@
-/** Tells by its first bytes what `vm import` was given, and reads no more of it than its description. */
+/** Detects the format of the input of `vm import` from its first bytes, and reads only as far as the VM's description. */
 import { stat } from 'node:fs/promises'
 import { basename, dirname, join, parse, resolve } from 'node:path'
 import { ByteStream } from '../../../storage/files/import/byte-stream.ts'
@@ -15,7 +15,7 @@ import { openContainerBackup, openVma } from './proxmox-backups.ts'
 import { plainFile, type Source, startOf, TEXT_BYTES_MAX, textIn } from './source.ts'
 import type { WorkFiles } from './work-files.ts'
 
-/** `file`: absent for a pipe. `folders`: those of --disks. */
+/** Where disk files are searched. `file` is the input file, or undefined for a pipe. `folders` are given with --disks. */
 type Places = { readonly file: string | undefined; readonly folders: readonly string[] }
 
 export async function openSource(input: ByteStream, places: Places, work: WorkFiles): Promise<Source> {
@@ -47,7 +47,10 @@ export async function openSource(input: ByteStream, places: Places, work: WorkFi
   )
 }
 
-/** A description may name any file of this host. So its files are looked for only beside it, and where the operator says. */
+/**
+ * Finds the disk files of a VM. A description could name any file of this host, so files are searched only beside the
+ * description and in the folders of --disks.
+ */
 async function withFiles(vm: ForeignVm, places: Places): Promise<Source> {
   vm.name ||= parse(places.file ?? '').name
   const paths = new Map<string, string>()
@@ -74,14 +77,20 @@ async function withFiles(vm: ForeignVm, places: Places): Promise<Source> {
   return { vm, lacks, read: () => Promise.resolve(paths) }
 }
 
-/** For the site's dry run; 0 where only a tool can tell. */
+/**
+ * Returns the virtual size of a raw or qcow2 disk for the site's dry run, or 0 for other formats, which would need an
+ * external tool.
+ */
 async function sizeOf(path: string, { format }: ForeignDisk): Promise<number> {
   if (format === 'raw') return (await stat(path)).size
   const head = await startOf(path, HEAD_BYTES)
   return inspect('qcow2', head).kind === 'disk' ? Number(head.readBigUInt64BE(24)) : 0
 }
 
-/** Proxmox numbers disks for each storage. Of several files with one name, that in a folder with the name of the storage counts. */
+/**
+ * Finds the file of a disk. Proxmox numbers disks separately in each storage, so several files may share a name. The
+ * file in a folder named after the storage is then chosen.
+ */
 async function find(volume: string, { file, folders }: Places): Promise<string | undefined> {
   const [, storage, named = volume] = /^([\w.-]+):(.+)$/.exec(volume) ?? []
   for (const name of [named, basename(named)]) {
@@ -103,7 +112,7 @@ async function disksNamed(name: string, folders: Places['folders']): Promise<str
   const isInside = (path: string): boolean => folders.some((folder) => path.startsWith(join(folder, '/')))
   const disks: string[] = []
   for (const path of new Set(folders.map((folder) => resolve(folder, name)).filter(isInside))) {
-    // The volumes of LVM and ZFS are links to devices.
+    // `stat` follows links, because LVM and ZFS volumes are symbolic links to block devices.
     const found = await stat(path).catch(() => undefined)
     if (found?.isFile() || found?.isBlockDevice()) disks.push(path)
   }

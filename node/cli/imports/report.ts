@@ -1,8 +1,11 @@
-/** What imports say: their notes as comments of YAML, and their refusals. */
+/** Formats the output of imports: notes as YAML comments, and errors. */
 import type { LeftBehind } from '../../vm/imports/foreign-vm.ts'
 import { envelopeOf, Refused } from '../failures.ts'
 
-/** Keys and reasons quote a stranger's file, and must not end their comment. */
+/**
+ * Makes one YAML comment line. Control characters are replaced, because the text quotes an untrusted file and must not
+ * break out of the comment.
+ */
 const comment = (text: string): string => `# ${text.replaceAll(/[\p{C}\u2028\u2029]/gu, ' ')}\n`
 
 export const commentsFor = (title: string, lines: readonly string[]): string =>
@@ -14,7 +17,10 @@ export const leftComments = (left: readonly LeftBehind[]): string =>
     left.map(({ key, why }) => `${key}: ${why}`),
   )
 
-/** Translators know no file, and the peer knows a temporary one by its number. */
+/**
+ * Matches an import error that lacks the real file name. Translators know no file name, and the peer knows a temporary
+ * file only by its descriptor.
+ */
 export const NO_NAME = /^(\/proc\/\d+\/fd\/\d+)? cannot be imported: /
 
 export function withName(error: unknown, name: string): unknown {

@@ -1,27 +1,27 @@
-/** What `vm import` reads a VM of another program from. */
+/** The interface through which `vm import` reads a VM of another program, with helpers for its implementations. */
 import { lstat, open, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decodeText } from '../../base/text.ts'
 import { type ForeignVm, MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 
-/** Paths by the names that a ForeignVm has for its files. */
+/** Maps the file names in a ForeignVm to local paths. */
 export type Paths = ReadonlyMap<string, string>
 
 export type Source = {
   readonly vm: ForeignVm
-  /** Why its disks cannot be read. A dry run still shows the spec. */
+  /** Why the VM's disks cannot be read. A dry run still shows the spec. */
   readonly lacks?: string | undefined
   /** Reads the source to its end, and refuses it unless it is whole. */
   read(): Promise<Paths>
 }
 
-/** Of a description. An OVF may hold its licence in many languages. */
+/** The size limit of a VM's description. An OVF may hold its licence in many languages. */
 export const TEXT_BYTES_MAX = 8 * MIB
 
 export function textIn(bytes: Buffer): string {
   if (bytes.length > TEXT_BYTES_MAX) refuse(`its description has more than ${TEXT_BYTES_MAX / MIB} MiB`)
   const text = decodeText(bytes)
-  // Only names and remarks have letters beyond ASCII.
+  // Latin-1 is a safe fallback, because only names and remarks have non-ASCII characters.
   return typeof text === 'string' ? text : bytes.toString('latin1')
 }
 
@@ -31,7 +31,10 @@ export async function startOf(path: string, bytes: number): Promise<Buffer> {
   return buffer.subarray(0, bytesRead)
 }
 
-/** Undefined if there is none. The folder may have come out of a stranger's archive, so no link in it is followed. */
+/**
+ * Returns the path of a regular file in `folder`, or undefined if it does not exist. Links are refused, because the
+ * folder may come from an untrusted archive.
+ */
 export async function plainFile(folder: string, name: string): Promise<string | undefined> {
   const path = join(await realpath(folder), name)
   const found = await lstat(path).catch(() => undefined)

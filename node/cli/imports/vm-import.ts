@@ -54,7 +54,7 @@ export async function importForeign(session: Session, typed: string): Promise<nu
     file: found?.isFile() ? path : undefined,
     folders: session.list('disks').map((each) => resolve(cwd, each)),
   }
-  // /tmp is often in memory.
+  // The default is /var/tmp, because /tmp is often in memory.
   const work = new WorkFiles(resolve(cwd, session.text('workDir') ?? (env['TMPDIR'] || '/var/tmp')))
   const amount = (): string => amountOf({ doneBytes: input.position, totalBytes: found?.size ?? 0 })
   try {
@@ -94,7 +94,7 @@ function linksOf(session: Session): Choices['links'] {
   )
 }
 
-/** Reports progress, and ends the wait for a pipe that has fallen silent. */
+/** Awaits `reading` while reporting progress. The command's timeout ends the wait for a stalled pipe. */
 async function watched<T>(session: Session, reading: Promise<T>, amount: () => string): Promise<T> {
   const { promise: late, reject } = Promise.withResolvers<never>()
   const afterMs = session.timeoutMs
@@ -111,7 +111,7 @@ async function watched<T>(session: Session, reading: Promise<T>, amount: () => s
   }
 }
 
-/** Needs no peer, so that it can be typed at the old host. */
+/** Prints the spec for --dry-run. It works without a peer, so that it can be run on the VM's old host. */
 async function showPlan(session: Session, source: Source, planned: Translated): Promise<number> {
   const { left, spec, written } = planned
   const warnings = await rehearse(session, source, planned).then(
@@ -128,7 +128,10 @@ async function showPlan(session: Session, source: Source, planned: Translated): 
   return 0
 }
 
-/** Asks the site about the spec, with blank disks in place of images. A container cannot be without its image, so a VM stands in. */
+/**
+ * Does a dry run of the creation, with blank disks in place of images. A container's spec needs its image, so a VM
+ * stands in for a container.
+ */
 async function rehearse(session: Session, { lacks }: Source, { disks, spec }: Translated): Promise<void> {
   if (lacks !== undefined) refuse(lacks)
   const { site } = await session.get('status', {}, START_MS)
@@ -202,7 +205,7 @@ async function create(
   const images = new NewImages(session)
   let isInterrupted = false
   let answered
-  // A job may be done before its cancel arrives.
+  // Ctrl-C is recorded here too, because a job may finish before its cancellation arrives.
   const ignore = session.io.onInterrupt(() => (isInterrupted = true))
   try {
     for (const [at, { image, key, path, terms }] of imports.entries()) {
@@ -233,7 +236,7 @@ async function create(
   return 0
 }
 
-/** Refuses a disk that names other files, before any disk is stored. */
+/** Returns the format for `image.import`. It refuses a disk that refers to other files, before any disk is stored. */
 async function formatOf({ format, key }: ForeignDisk, path: string): Promise<string> {
   const kind = inspect(format ?? 'auto', await startOf(path, HEAD_BYTES))
   if (kind.kind !== 'disk')

@@ -1,4 +1,7 @@
-/** The temporary files of an import. On Linux they have no names, so they are gone when the command ends, however it does. */
+/**
+ * The temporary files of an import. On Linux they are unlinked at once, so they disappear even if the command is
+ * killed.
+ */
 import { type FileHandle, open, readlink, realpath, statfs, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DISK_RESERVE_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -10,7 +13,7 @@ import { MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 import { Refused } from '../failures.ts'
 import { isZeros } from '../../../storage/zeros.ts'
 
-/** Under `path` the peer opens it too. */
+/** An open temporary file. The peer can open the same file under `path`. */
 export type WorkFile = { readonly handle: FileHandle; readonly path: string }
 
 export class WorkFiles {
@@ -26,14 +29,18 @@ export class WorkFiles {
   async create(): Promise<WorkFile> {
     const name = join(await realpath(this.#folder), `godwit-import-${crypto.randomUUID()}`)
     const handle = await open(name, 'wx+', 0o600)
-    // Elsewhere no path leads to a file without a name. Not process.pid: /proc may be that of an outer namespace.
+    // Only Linux has a path to an unlinked file. The pid comes from /proc/self and not process.pid, because /proc may
+    // belong to an outer PID namespace.
     const path = process.platform === 'linux' ? `/proc/${await readlink('/proc/self')}/fd/${handle.fd}` : name
     if (path !== name) await unlink(name)
     this.#files.set(path, handle)
     return { handle, path }
   }
 
-  /** @throws Refused DISK_FULL before the disk is full: guests may write to it as well. */
+  /**
+   * Writes to a temporary file.
+   * @throws Refused DISK_FULL while a reserve is still free, because guests may write to the same disk.
+   */
   async write({ handle }: WorkFile, bytes: Buffer, position: number): Promise<void> {
     this.#uncheckedBytes += bytes.length
     if (this.#uncheckedBytes >= MIB) {
@@ -49,7 +56,10 @@ export class WorkFiles {
     }
   }
 
-  /** Zeros take no room. @returns The path of the copy. */
+  /**
+   * Copies a stream into a new sparse temporary file.
+   * @returns The path of the copy.
+   */
   async copy(parts: Parts, bytesMax = IMAGE_BYTES_MAX): Promise<string> {
     const [file, stream, room] = [await this.create(), new ByteStream(parts), Buffer.alloc(MIB)]
     for (let length = await stream.readInto(room); length > 0; length = await stream.readInto(room)) {
@@ -68,7 +78,7 @@ export class WorkFiles {
     return parts
   }
 
-  /** Does nothing to a file of the operator. */
+  /** Closes and deletes a temporary file. Any other path, such as the operator's own file, is ignored. */
   async release(path: string): Promise<void> {
     await this.#files.get(path)?.close()
     if (this.#files.delete(path) && process.platform !== 'linux') await unlink(path)

@@ -5,7 +5,7 @@ import type { Session } from '../session.ts'
 
 export const bwlimitFlag = (summary: string) => ({ flags: '--bwlimit <rate>', summary }) as const
 
-/** In bytes per second; undefined without the flag. */
+/** Returns --bwlimit in bytes per second, or undefined without the flag. */
 export function bwlimitOf(session: Session): number | undefined {
   const typed = session.text('bwlimit')
   if (typed === undefined) return undefined

@@ -4,19 +4,22 @@ import { clean } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 
 export const YES = { flags: '-y, --yes', summary: 'assume yes; required in scripts' } as const
-/** For a command that asks with `agreed`. */
+/** The --yes flag of commands that ask through `agreed`, which never asks a script. */
 export const YES_AT_TERMINAL = {
   ...YES,
   summary: 'do not ask at a terminal; a script is never asked',
 } as const
 export const DRY_RUN = { flags: '--dry-run', summary: 'show what would be done, without doing it' } as const
 
-/** False if the operator says no. A dry run needs no answer. @throws GodwitError USAGE without a terminal and without `--yes`. */
+/**
+ * Asks for confirmation, and returns false if the operator declines. A dry run needs no confirmation.
+ * @throws GodwitError USAGE without a terminal and without `--yes`.
+ */
 export async function confirmed(session: Session, command: string, question: string): Promise<boolean> {
   return session.has('dryRun') || session.once(question, () => confirm(session, command, question))
 }
 
-/** `confirmed` with a question about VMs, which names their sites. */
+/** Asks for confirmation like `confirmed`, and names each VM in the question as `site/name`. */
 export function confirmedForVms(
   session: Session,
   command: string,
@@ -30,7 +33,10 @@ export function confirmedForVms(
   })
 }
 
-/** `site/name`, if a question will be asked. A name that is not found stays as typed, and the command itself says why. */
+/**
+ * Expands a name to `site/name` if the operator will be asked a question. A name that is not found stays as typed, and
+ * the command itself reports the error.
+ */
 export async function nameInQuestion(
   session: Session,
   kind: 'vm' | 'volume',
@@ -52,7 +58,7 @@ async function confirm(session: Session, command: string, question: string): Pro
   return agreed(session, question)
 }
 
-/** For what a script may do without `--yes`: only an operator at a terminal is asked. False if the operator says no. */
+/** Asks for confirmation only at a terminal, so a script needs no `--yes`. Returns false if the operator declines. */
 export async function agreed(session: Session, question: string): Promise<boolean> {
   if (!asksOperator(session) || (await isYes(session, question))) return true
   session.note('nothing was changed')

@@ -5,16 +5,20 @@ import { usage } from '../failures.ts'
 import { placesOf } from './price-times.ts'
 
 const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
-/** 1,234 may be either. */
+/** Matches numbers such as 1,234, whose comma may be a decimal or a thousands separator. */
 const AMBIGUOUS = /^-?[1-9]\d{0,2},\d{3}$/
 const HOUR = /^(\d{1,2})(?:\.0+|\s*[-–]\s*\d{1,2})?$|(?:^|[\sT])(\d{1,2}):00(?::00)?\s*(?:([ap])\.?m)?/i
 
-/** From midnight, or from Monday 00:00. @param zone Of the site. @throws GodwitError USAGE */
+/**
+ * Parses a table into 24 prices from midnight, or 168 prices from Monday 00:00.
+ * @param zone The site's time zone.
+ * @throws GodwitError USAGE
+ */
 export function hourlyPrices(text: string, file: string, zone?: string): number[] {
   const table = parseTable(text)
   const isData = (row: Row): boolean => row.some((cell) => NUMBER.test(bare(cell.text)))
   let rows = table.slice(Math.max(0, table.findIndex(isData)), table.findLastIndex(isData) + 1)
-  // In a single column the decimal comma looks like a separator.
+  // In a table with one column, the parser takes a decimal comma for a separator, so the two cells are joined again.
   if (rows.every((row) => row.length <= 2 && row[0]?.text === '0'))
     rows = rows.map((row) => row.slice(0, 1).map((cell) => ({ ...cell, text: `0.${row[1]?.text ?? 0}` })))
   if (rows.length !== 24 && rows.length !== 168)
@@ -51,7 +55,10 @@ export function hourlyPrices(text: string, file: string, zone?: string): number[
 
 const bare = (cell: string): string => cell.replaceAll(/\s*\p{Sc}\s*/gu, '').replace('−', '-')
 
-/** The place of each row in the table, if this column has the hours. Exchanges count them from 1 to 24. */
+/**
+ * Returns each row's index in the hourly prices, or undefined if this column does not hold the hours. Power exchanges
+ * count hours from 1 to 24, which is accepted too.
+ */
 function hoursIn(cells: readonly string[]): number[] | undefined {
   const typed = cells.map((cell) => {
     const [, plain, hour = plain, half] = HOUR.exec(cell) ?? []

@@ -1,21 +1,26 @@
-/** Finds the hour of the day or week that each row of a price table means, from its dates, weekdays and offsets. Pure. */
+/**
+ * Finds the hour of the day or week that each row of a price table means, from its dates, weekdays and offsets. The
+ * functions are pure.
+ */
 import type { WallTime } from '../../../protocols/rate/schedule.ts'
 
-/** A column as its cells. */
+/** The cells of one column. */
 type Cells = readonly string[]
-/** The places of the rows in the table, or why they are not known. */
+/** Each row's index in the hourly prices, or a text that says why the indexes cannot be determined. */
 type Placed = readonly number[] | string
 
 const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
 const DATE = /(?<![\d:])(\d{1,4})([-./])\s?(\d{1,2})\2\s?(\d{2,4}|\d)(?![\d:])/
 const OFFSET = /\d:00(?::00(?:\.0+)?)?\s*(?:Z|UTC|GMT|(?:UTC|GMT)?([+-])(\d\d):?(\d\d)?)\s*$/
-/** Those of weekdays that are understood. */
+/** The languages in which weekday names are recognised. */
 const LANGUAGES = 'en de fr es it nl pt pl cs sk hu ro sv da nb fi el tr ru uk ja zh ko'.split(' ')
 const A_MONDAY_MS = Date.UTC(2024, 0, 1)
 
 /**
+ * Returns each row's hour of the day or week, in the site's time.
  * @param hours The hour of each row as it is written, counted on through the days of a week.
- * @param header The text above the rows. @param siteTime Undefined if the site does not name its zone.
+ * @param header The text above the rows.
+ * @param siteTime Converts to the site's time. Undefined if the site does not name its zone.
  */
 export function placesOf(
   hours: readonly number[],
@@ -50,7 +55,10 @@ export function placesOf(
     : `"${unread[0]}" begins no week of seven days that is understood: write dates such as 2026-07-13, or Mon to Sun`
 }
 
-/** Midnight (UTC) of each row's date. Of day and month, the one that counts the days of a week is the day. */
+/**
+ * Returns midnight (UTC) of each row's date. If the order of day and month is ambiguous, the order that gives
+ * consecutive days is used.
+ */
 function daysIn(cells: Cells, hours: readonly number[]): number[] | undefined {
   const dates = cells.map((cell) => DATE.exec(cell))
   const orders =
@@ -75,7 +83,10 @@ function daysIn(cells: Cells, hours: readonly number[]): number[] | undefined {
     )
 }
 
-/** In milliseconds. `04:00-05:00` is no offset: it differs in each row. */
+/**
+ * Returns each row's UTC offset in milliseconds. A range such as `04:00-05:00` is not taken for an offset, because it
+ * differs in each row.
+ */
 function offsetsIn(cells: Cells): number[] | undefined {
   const offsets = cells.map((cell) => {
     const [whole, sign = '+', hours = 0, minutes = 0] = OFFSET.exec(cell) ?? []
@@ -89,11 +100,11 @@ function offsetsIn(cells: Cells): number[] | undefined {
 const wordOf = (cell = ''): string => /[\p{L}]{2,}|\p{Lo}/u.exec(cell.toLowerCase())?.[0] ?? ''
 const firstWords = (cells: Cells): string[] => [0, 1, 2, 3, 4, 5, 6].map((day) => wordOf(cells[24 * day]))
 
-/** A column with a word, and with another text for the first row of each day. */
+/** Returns whether a column seems to name weekdays: the first row of each day has a word, and the seven texts differ. */
 const namesDays = (cells: Cells): boolean =>
   firstWords(cells).every(Boolean) && new Set(cells.filter((_, at) => at % 24 === 0)).size === 7
 
-/** From Monday. A name may be cut short. */
+/** Returns the weekday of the first row, with 0 for Monday. Weekday names may be abbreviated. */
 function firstWeekdayIn(cells: Cells): number | undefined {
   if (!namesDays(cells)) return undefined
   const words = firstWords(cells)

@@ -6,7 +6,10 @@ import { decodeText } from '../../base/text.ts'
 import type { Io } from '../invocation.ts'
 import { usage } from '../failures.ts'
 
-/** More than any command accepts; stops the reading of a disk image given by mistake. */
+/**
+ * The size limit of an input file. It is more than any command accepts, and stops the reading of a disk image given by
+ * mistake.
+ */
 export const BYTES_MAX = 1024 * 1024
 
 /** How long the writer of a pipe may be silent: `vm create -f <(godwit vm show web -o yaml)` takes a second or two. */
@@ -15,12 +18,15 @@ const SILENT_MS = 10_000
 const UNUSED_MS = 1_000
 const POLL_MS = 10
 
-/** @throws GodwitError IO; USAGE if the file is too long, or is a named pipe into which no program writes */
+/**
+ * Reads a whole file or named pipe.
+ * @throws GodwitError IO; USAGE if the file is too long, or is a named pipe into which no program writes
+ */
 export function readBytes({ cwd }: Pick<Io, 'cwd'>, file: string): Uint8Array {
   const bytes = Buffer.alloc(BYTES_MAX + 1)
   let length = 0
   try {
-    // Otherwise a pipe without a writer blocks this process, and Ctrl-C with it.
+    // Without O_NONBLOCK, a pipe without a writer would block this process, and Ctrl-C would not work.
     const handle = openSync(resolve(cwd, file), constants.O_RDONLY | constants.O_NONBLOCK)
     try {
       const stat = fstatSync(handle)
@@ -39,7 +45,11 @@ export function readBytes({ cwd }: Pick<Io, 'cwd'>, file: string): Uint8Array {
   return length > BYTES_MAX ? usage(`${file}: longer than ${BYTES_MAX} bytes`) : bytes.subarray(0, length)
 }
 
-/** Waits for the first writer of a pipe, then until the last has closed it. @returns Undefined when nothing comes. */
+/**
+ * Reads the next part of a file. For a pipe it waits for the first writer, and then for data or for the last writer to
+ * close.
+ * @returns The number of bytes read, or undefined after the timeout.
+ */
 function readPart(handle: number, bytes: Buffer, offset: number, isPipe: boolean): number | undefined {
   const asleep = new Int32Array(new SharedArrayBuffer(4))
   let unusedMs = 0
@@ -49,7 +59,7 @@ function readPart(handle: number, bytes: Buffer, offset: number, isPipe: boolean
       if (read > 0 || offset > 0 || !isPipe) return read
       unusedMs += POLL_MS
     } catch (error) {
-      // A writer has the pipe open, and has written nothing yet.
+      // EAGAIN means that a writer has the pipe open, but has written nothing yet.
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error
     }
     Atomics.wait(asleep, 0, 0, POLL_MS)
@@ -57,7 +67,10 @@ function readPart(handle: number, bytes: Buffer, offset: number, isPipe: boolean
   return undefined
 }
 
-/** @throws GodwitError USAGE with the position of the first invalid byte. */
+/**
+ * Decodes the content of a text file.
+ * @throws GodwitError USAGE with the position of the first invalid byte.
+ */
 export function textOf(bytes: Uint8Array, file: string): string {
   const text = decodeText(bytes)
   if (typeof text === 'string') return text
@@ -66,7 +79,7 @@ export function textOf(bytes: Uint8Array, file: string): string {
 
 export const readText = (io: Pick<Io, 'cwd'>, file: string): string => textOf(readBytes(io, file), file)
 
-/** The file `-` is standard input. */
+/** Reads a file, or standard input if the name is `-`. */
 export async function readFileOrStdin(io: Io, file: string, stdinBytesMax = BYTES_MAX): Promise<Uint8Array> {
   if (file !== '-') return readBytes(io, file)
   return (await io.readAll(stdinBytesMax)) ?? usage(`stdin: longer than ${stdinBytesMax} bytes`)

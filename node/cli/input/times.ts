@@ -1,12 +1,12 @@
-/** Reads a moment as operators write it. */
+/** Parses and formats points in time as operators write them. */
 import { parseDuration } from '../../base/duration.ts'
 import { usage } from '../failures.ts'
 
 const DAY_MS = 86_400_000
 
 /**
- * `10:42` is the last such time on this machine's clock, `2h` that long ago. A date with a time is local unless it names a zone.
- * A time without seconds is the start of its minute.
+ * Parses a point in the past. `10:42` is the most recent such time on this machine's clock, and `2h` is two hours ago.
+ * A date with a time is local unless it names a zone. A time without seconds is the start of its minute.
  */
 export function momentOf(flag: string, text: string, nowMs: number): number {
   const [, hours, minutes, seconds = '0'] = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text) ?? []
@@ -23,7 +23,7 @@ export function momentOf(flag: string, text: string, nowMs: number): number {
   return atMs <= nowMs ? atMs : usage(`${flag} ${text} is in the future`)
 }
 
-/** `2026-12-24 10:42:07` on this machine's clock, as `momentOf` reads it. */
+/** Formats a time in this machine's zone as `2026-12-24 10:42:07`, which `momentOf` can parse. */
 export function localTime(iso: string): string {
   const date = new Date(iso)
   const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000)

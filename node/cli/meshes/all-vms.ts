@@ -1,4 +1,7 @@
-/** `vm list --all-meshes`. A mesh that does not answer is named, and makes the exit status 7. */
+/**
+ * `vm list --all-meshes`: lists the VMs of every mesh that this machine has logged in to. A mesh that does not answer
+ * is named, and makes the exit status 7.
+ */
 import { envelopeOf, PARTIAL } from '../failures.ts'
 import { chosenLogin, loginNames } from '../logins.ts'
 import { showOrWatch } from '../output/watch.ts'
@@ -6,7 +9,7 @@ import type { Session } from '../session.ts'
 
 export async function listAllVms(session: Session): Promise<number> {
   const meshes = loginNames(session.io.env)
-  // It fails, and says how to log in.
+  // Without any login, `chosenLogin` throws an error that says how to log in.
   if (meshes.length === 0) chosenLogin(session.io.env)
   let isPartial = false
   const exit = await showOrWatch(session, 'mesh-vm', async () => {

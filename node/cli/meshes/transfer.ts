@@ -1,10 +1,12 @@
 /**
- * `vm transfer`: a stopped VM goes to another mesh, through the machine where the command is typed.
+ * `vm transfer`: moves a stopped VM to another mesh, through the machine where the command is typed. The source VM gets
+ * a bar, which forbids it to start.
  *
  *   the destination's dry run ─▶ bar the source ─▶ a point on its host ─▶ each disk, as an image ─▶ the VM there
  *
- * Invariant: the VM is created there only from a point that the source's host has made under the bar (node/vm/barred.ts). No failure
- * lifts the bar, because a creation whose answer was lost may have happened. The bar's text says whether a repeat may follow.
+ * Invariant: the VM is created there only from a point that the source's host has made under the bar
+ * (node/vm/barred.ts). No failure lifts the bar, because a creation whose answer was lost may have happened. The bar's
+ * text says whether a repeat may follow.
  */
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
@@ -30,7 +32,7 @@ import { exitOf, follow, type JobEnd } from '../waits/job.ts'
 import { untilRunning } from '../waits/start.ts'
 import { Wait } from '../waits/wait.ts'
 
-/** The host of a VM follows its site's log within seconds. */
+/** How long to wait until the VM's host knows that the VM is barred. A host follows its site's log within seconds. */
 const BAR_MS = 60_000
 const UNFINISHED = 'it is being transferred to'
 const CLOSED_STREAM = /it ended early|Premature close|EPIPE|ECONNRESET/
@@ -62,7 +64,8 @@ async function between(ends: Ends, login: string): Promise<number> {
     usage(`${name} is ${vm.state}, and only a stopped VM is transferred`, `godwit vm stop ${name}`)
   const target = `${login} (mesh ${to.mesh})`
   const { barred = `${UNFINISHED} ${target}` } = shown
-  // It has arrived, or may run in a third mesh.
+  // Only an unfinished transfer to the same mesh may be repeated. With any other bar the VM has arrived already, or may
+  // run in a third mesh.
   if (!barred.startsWith(UNFINISHED) || !barred.includes(to.mesh))
     throw new GodwitError({ code: 'VM_BARRED', vm: name, why: barred })
   const bar = (changes: object, dryRun: boolean, ifDigest?: string) =>
@@ -81,7 +84,7 @@ async function between(ends: Ends, login: string): Promise<number> {
   if (!(await agreed(here, `Bar ${name} from starting here, and create it at ${to.site} of ${login}?`)))
     return 1
 
-  // Of two transfers at once, one finds the spec changed.
+  // The digest makes one of two concurrent transfers fail, because it finds the spec changed.
   await bar({ barred }, false, digestOf(shown))
   let exit = 1
   try {
@@ -100,14 +103,17 @@ async function between(ends: Ends, login: string): Promise<number> {
   }
 }
 
-/** The next step after a refusal of the other mesh is to be typed there. */
+/** Rewrites the advice in an error from the destination, so that the suggested command goes to the destination mesh. */
 const atDestination = <T>(there: Session, step: Promise<T>): Promise<T> =>
   step.catch((error: unknown) => {
     const envelope = envelopeOf(error, '')
     throw new Refused({ ...envelope, next: envelope.next.replace(/^godwit (?!--)/, `${there.program} `) })
   })
 
-/** An earlier attempt may have created it through a peer of another site. */
+/**
+ * Throws if any site of the destination has a VM of this name. An earlier attempt may have created the VM through a
+ * peer of another site.
+ */
 async function checkNotArrived(there: Session, name: string): Promise<void> {
   if ((await there.get('vm.list', {}, START_MS)).some((vm) => vm.name === name))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name })
@@ -124,7 +130,7 @@ async function send(ends: Ends, source: Source): Promise<number> {
     return sendDisk(ends, { ...made.point, slot, format }, { ...image, format }, spec)
   })
   if ('exit' in imported) return imported.exit
-  // The disks may have taken hours.
+  // The bar is checked again, because sending the disks may have taken hours.
   await checkStillBarred(here, source)
   const order = { spec: { ...spec, ...imported }, start: here.has('start'), variables: made.variables }
   const answered = await atDestination(there, there.ask('vm.import', order, START_MS))
@@ -135,7 +141,10 @@ async function send(ends: Ends, source: Source): Promise<number> {
   return 0
 }
 
-/** Another operator may have started it a moment before the bar, or have lifted the bar. */
+/**
+ * Throws unless the source VM is still stopped and barred. Another operator may have started it just before it was
+ * barred, or may have lifted the bar.
+ */
 async function checkStillBarred(here: Session, { barred, id }: Source): Promise<void> {
   const { spec, vm } = await here.get('vm.show', { name: id }, START_MS)
   if (vm.state !== 'stopped' || vm.wanted !== 'stopped')
@@ -143,7 +152,10 @@ async function checkStillBarred(here: Session, { barred, id }: Source): Promise<
   if (spec.barred !== barred) usage(`the bar of ${vm.name} was changed meanwhile`)
 }
 
-/** A point has the spec of its host's grant, so a bar in it is on that host's disk. Undefined after Ctrl-C. */
+/**
+ * Makes recovery points until one contains the bar. A point records the spec of its host's grant, so this proves that
+ * the bar is on the host's disk. Returns undefined after Ctrl-C.
+ */
 async function pointUnderBar(
   here: Session,
   source: Source,
@@ -157,13 +169,13 @@ async function pointUnderBar(
     const spec = JSON.parse(contents.spec) as VmSpec
     await checkStillBarred(here, source)
     if (spec.barred === source.barred) return { point, spec, variables: contents.variables }
-    // The first point reads whole disks, so its time does not count.
+    // The timeout starts after the first point, which has to read whole disks.
     wait ??= new Wait(here, BAR_MS)
   } while (await wait.again())
   throw wait.timeout('the bar on the host of the VM', 'godwit status')
 }
 
-/** The same machine, without what names peers, sites and VMs of the old mesh. */
+/** Returns the spec for the destination: the same machine, without references to peers, sites and VMs of the old mesh. */
 async function specThere({ here, there }: Ends, id: string, source: VmSpec) {
   const { barred: _, ...before } = source
   const { site } = await there.get('status', {}, START_MS)
@@ -173,7 +185,7 @@ async function specThere({ here, there }: Ends, id: string, source: VmSpec) {
     macOf: (index) => macOf(id, index),
     hadSeed: before.cloudInit !== undefined || networkConfig(id, before) !== undefined,
     hasVm: (name) => vms.some((vm) => vm.name === name && vm.site === site),
-    // A peer or site of the same name is another one.
+    // A peer or site with the same name in the destination mesh is unrelated, so none counts as present.
     hasHolder: () => false,
     hasPeer: () => false,
     hasSite: () => false,
@@ -188,7 +200,10 @@ async function specThere({ here, there }: Ends, id: string, source: VmSpec) {
   return { spec: { ...spec, machine: spec.machine ?? 1 }, dropped }
 }
 
-/** Both peers frame the bytes alike, so an export that breaks off fails the import. */
+/**
+ * Pipes the export of a disk into an import at the destination. Both peers use the same framing, so a truncated export
+ * makes the import fail.
+ */
 async function sendDisk(
   { here, there }: Ends,
   exported: object,
@@ -219,7 +234,8 @@ async function sendDisk(
     return { exit: INTERRUPTED }
   const failures = ends.flatMap((each) => (each.status === 'rejected' ? [each.reason as Error] : []))
   if (failures.length === 0) return end
-  // The end that fails first has the cause, and the other one sees only a closed stream. After a cut link both do.
+  // The side that fails first reports the cause, and the other side reports only a closed stream. After a cut link,
+  // both report a closed stream.
   const cause = failures.find(({ message }) => !CLOSED_STREAM.test(message))
   const why = `its connection to ${here.peer} or ${there.peer} broke off`
   throw cause ?? new GodwitError({ code: 'IO', path: `the transfer of ${vm.name}`, why })

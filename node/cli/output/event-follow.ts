@@ -1,6 +1,7 @@
 /**
- * `events -f`: prints earlier events, and then new ones until Ctrl-C: as lines of text, or of JSON like `--watch`. Continues after a restart
- * of the peer where it was in each journal, so events that come late are printed as well, and none comes twice.
+ * `events -f`: prints earlier events, and then new events until Ctrl-C, as lines of text or of JSON like `--watch`. It
+ * keeps its position in each journal, also across a restart of the peer, so late events are printed and no event is
+ * printed twice.
  */
 import type { EventView } from '../../rpc/views.ts'
 import { SCHEMA } from '../../endpoints/control/envelope.ts'
@@ -11,9 +12,9 @@ import { select } from './selection.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, lookUntilInterrupted } from './watch.ts'
 
-/** Between looks at other sites, whose events are not sent to this peer. */
+/** The interval for polling other sites, whose events are not pushed to this peer. */
 const OTHERS_MS = 10_000
-/** Earlier events that are printed first. */
+/** The default number of earlier events that are printed first. */
 const EARLIER = 10
 
 export async function followEvents(
@@ -33,7 +34,7 @@ export async function followEvents(
       const asked = { ...query, limit: session.selection().limit ?? EARLIER, whole: true }
       const events = await session.get('events', asked, ANSWER_MS)
       await print(session, events)
-      // What happened between the two answers is new as well.
+      // Events between the two requests will also arrive as news, so their ids are kept to skip the duplicates.
       earlier = new Set(events.map(({ id }) => id))
       positions = start.positions
       return

@@ -17,11 +17,11 @@ export type Output = {
   readonly colour: boolean
   readonly columns: string | undefined
   readonly nowMs: number
-  /** Of the terminal; undefined elsewhere. */
+  /** The terminal's width, or undefined if the output is no terminal. */
   readonly width?: number | undefined
 }
 
-/** Undefined for an unknown format. */
+/** Parses the value of --output, such as `csv,noheader`. Returns undefined for an unknown format. */
 export function parseFormat(text: string): { format: Format; header: boolean } | undefined {
   const [name, suffix, ...rest] = text.split(',')
   const format = FORMATS.find((each) => each === name)
@@ -72,11 +72,15 @@ export async function render(envelope: Envelope, output: Output): Promise<string
   }
 }
 
-/** Quotes text that a reader of YAML 1.1 would take for another type: `on`, `0x1f`, a MAC address of digits. */
+/**
+ * Formats a value as YAML. It quotes text that a reader of YAML 1.1 would take for another type: `on`, `0x1f`, a MAC
+ * address of digits.
+ */
 export async function yamlText(value: object): Promise<string> {
   const { Document, Schema, visit } = await import('yaml')
   const { tags } = new Schema({ schema: 'yaml-1.1' })
-  // Timestamps are not quoted, as in earlier versions. A date alone may be a name.
+  // Timestamps stay unquoted, for compatibility with the output of older releases. A date without a time is quoted,
+  // because it may be a name.
   const compat = tags.map((tag) =>
     tag.tag.endsWith(':timestamp') ? ({ ...tag, test: /^\d{4}-\d\d-\d\d$/ } as typeof tag) : tag,
   )
@@ -100,7 +104,7 @@ function list(items: readonly unknown[], columns: readonly Column[], output: Out
   return table([...header, ...rows], columns, output.format === 'wide' ? undefined : output.width)
 }
 
-/** A single item, with a line for each column. */
+/** Formats a single item, with one line for each column. */
 function pairs(item: unknown, columns: readonly Column[], output: Output): string {
   const width = Math.max(0, ...columns.map(({ key }) => key.length)) + 1
   return columns

@@ -1,6 +1,6 @@
 /**
- * Keeps the site that the operator has typed in the commands that a message suggests. The peer that writes a hint names what its own
- * site has by the bare name, which at the operator's site would mean a namesake.
+ * Adds the site that the operator typed to the commands that a message suggests. The peer that writes a hint uses bare
+ * names for objects of its own site. At the operator's site, a bare name could mean another object.
  */
 import { withSitesInCommands } from '../../base/suggested-commands.ts'
 import type { ErrorEnvelope } from '../../endpoints/control/envelope.ts'

@@ -2,7 +2,7 @@
 
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'] as const
 
-/** `512 B`, `1.5 GiB`, `24 GiB` */
+/** Formats a size: `512 B`, `1.5 GiB`, `24 GiB`. */
 export function humanBytes(bytes: number): string {
   let value = bytes
   let unit = 0
@@ -11,7 +11,7 @@ export function humanBytes(bytes: number): string {
   return `${text} ${UNITS[unit]}`
 }
 
-/** `340ms`, `12s`, `3m`, `5h`, `2d`: rounded down, one unit. */
+/** Formats a duration with one unit, rounded down: `340ms`, `12s`, `3m`, `5h`, `2d`. */
 export function humanDuration(ms: number): string {
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))}ms`
   for (const [size, unit] of [
@@ -24,11 +24,11 @@ export function humanDuration(ms: number): string {
   return `${Math.floor(ms / 1_000)}s`
 }
 
-/** `819 ms`, `12.3 s` */
+/** Formats a short duration: `819 ms`, `12.3 s`. */
 export const humanSeconds = (ms: number): string =>
   ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(ms < 100_000 ? 1 : 0)} s`
 
-/** `8 s to 21 s`. Without a range, as from an older peer, the figure itself. */
+/** Formats a range: `8 s to 21 s`. Without a range, which an older peer does not send, it formats the likely value. */
 export const humanRange = (
   range: { readonly low: number; readonly high: number } | null | undefined,
   likely: number,
@@ -39,7 +39,7 @@ export const humanRange = (
 
 export const humanAge = (ms: number): string => (ms < 1_000 ? 'now' : `${humanDuration(ms)} ago`)
 
-/** `3m ago`, `in 2h` */
+/** Formats a time relative to the present: `3m ago`, `in 2h`. */
 export function humanTime(iso: string, nowMs: number): string {
   const at = Date.parse(iso)
   if (Number.isNaN(at)) return iso

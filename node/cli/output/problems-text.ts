@@ -1,4 +1,4 @@
-/** Problems in a terminal: the words of the status page, with the command to type. */
+/** Formats problems for a terminal, with the same text as the status page and the command to type. */
 import { styleText } from 'node:util'
 import type { ProblemView } from '../../rpc/views.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
@@ -7,7 +7,10 @@ import { clean, listed, shownWithSites } from '../../base/text.ts'
 
 const TONES = { act: 'red', watch: 'yellow' } as const
 
-/** A peer that has just started does not know yet whether a silent site is cut off. */
+/**
+ * Returns the text for a mesh without known problems. It names the sites that have not answered, because a peer that
+ * has just started does not know yet whether they are cut off.
+ */
 export const noProblemText = (unheard: readonly string[]): string =>
   unheard.length === 0
     ? 'All is well.\n\n'
@@ -17,12 +20,12 @@ export function problemsText(problems: readonly ProblemView[], nowMs: number, co
   return problems.map((problem) => `${lines(shownWithSites(problem), nowMs, colour).join('\n')}\n\n`).join('')
 }
 
-/** With the summary they fill a screen of 24 lines. */
+/** How many problems are shown in full, and how many by title. Together with the summary they fill a screen of 24 lines. */
 const SHOWN = { whole: 2, titles: 4 }
 
-/** The worst in full, and the titles of the next. */
+/** Formats the worst problems in full, and only the titles of the next few. */
 export function fewProblemsText(problems: readonly ProblemView[], nowMs: number, colour: boolean): string {
-  // The titles would take as much room as one more problem.
+  // A single further problem is printed in full, because a list of titles would take as much space.
   if (problems.length <= SHOWN.whole + 1) return problemsText(problems, nowMs, colour)
   const others = problems.slice(SHOWN.whole)
   const titles = others

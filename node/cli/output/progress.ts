@@ -47,7 +47,7 @@ export function progress(
   }
 }
 
-/** The newer state, with byte counts that do not decrease. */
+/** Returns the job's newer state, with byte counts that do not decrease. */
 function onward(before: JobView | undefined, now: JobView): JobView {
   if (before === undefined) return now
   const most = (key: 'doneBytes' | 'totalBytes' | 'wireBytes'): number => Math.max(before[key], now[key])
@@ -62,7 +62,7 @@ function onward(before: JobView | undefined, now: JobView): JobView {
 function line(job: JobView, nowMs: number): string {
   const { bytesPerSecond, etaSeconds, kind, phase, sources, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
-  // Nothing else, so that a terminal has room for the command.
+  // The line for a spent budget omits all figures, so that the suggested command fits on a terminal.
   const { waitsForBudget: spent } = job
   if (spent) return clean(`${subject} waits: monthly budget used up; to go on: godwit site overdraw ${spent}`)
   const parts = [kind === 'move' ? moveHeading(job) : `${kind} ${subject}: ${phase}`]
@@ -89,7 +89,7 @@ function moveHeading(job: JobView): string {
 export const amountOf = ({ doneBytes, totalBytes }: Pick<JobView, 'doneBytes' | 'totalBytes'>): string =>
   totalBytes === 0 ? humanBytes(doneBytes) : `${humanBytes(doneBytes)} of ${humanBytes(totalBytes)}`
 
-/** The hours in which the guest of a move changes hosts; empty when none were asked for. */
+/** Formats the cutover window of a move, or returns an empty string if the move has none. */
 export function windowOf({ window = '', windowOpensAt }: JobView, nowMs: number): string {
   return windowOpensAt
     ? `${window}, which begins in ${humanDuration(Math.max(0, Date.parse(windowOpensAt) - nowMs))}`

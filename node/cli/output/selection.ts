@@ -6,7 +6,7 @@ import { usage } from '../failures.ts'
 
 export type Selection = {
   readonly filters: readonly string[]
-  /** It counts in a list with that column. */
+  /** The project to filter by. It applies only to lists that have a `project` column. */
   readonly project?: string | undefined
   readonly labels: readonly string[]
   readonly sortBy: string | undefined
@@ -18,13 +18,16 @@ type Item = Readonly<Record<string, unknown>>
 type Reader = (item: Item) => Cell
 export type Page = { readonly items: readonly unknown[]; readonly nextPageToken: string | undefined }
 
-/** @throws GodwitError USAGE for an unknown key, with the known ones; also if the list is empty. */
+/**
+ * Returns one page of the filtered and sorted items.
+ * @throws GodwitError USAGE for an unknown key, even if the list is empty. The error lists the known keys.
+ */
 export async function select(kind: string, all: readonly unknown[], selection: Selection): Promise<Page> {
   const { filters, labels, limit, pageToken, project, sortBy } = selection
   const view = viewOf(kind)
   const isField = async (key: string): Promise<boolean> =>
     all.some((item) => Object.hasOwn(item as Item, key)) || (await fieldsOf(kind)).includes(key)
-  /** Reads a column, or a field as in JSON. */
+  /** Returns a function that reads the column `key` of an item, or else its JSON field of that name. */
   const reader = async (key: string): Promise<Reader> => {
     const column = columnNamed(view, key)
     if (column !== undefined) return (item) => column.value(item as never)
@@ -58,7 +61,7 @@ export async function select(kind: string, all: readonly unknown[], selection: S
   return { items: page, nextPageToken: tokenOf(view, page.at(-1) as Item) }
 }
 
-/** The columns to show, by name, or the view's own. */
+/** Returns the columns that `names` lists, or else the view's default columns. */
 export function columnsOf(
   view: View,
   names: string | undefined,
@@ -80,7 +83,10 @@ const columnNamed = (view: View, name: string): Column | undefined =>
 
 const keysOf = (view: View): string => view.columns.map(({ key }) => key).join(', ')
 
-/** The fields that items of a list can have. Loads all schemas, so it is asked only about a key that no item has. */
+/**
+ * Returns the fields that items of a list can have. It loads all schemas, so it is called only for a key that no item
+ * has.
+ */
 async function fieldsOf(kind: string): Promise<string[]> {
   const { OPERATIONS } = await import('../../rpc/operations.ts')
   return Object.values(OPERATIONS)

@@ -14,7 +14,7 @@ export const EXIT_PARTIAL = 7
 export const skipParams = (session: Session): { skipDamaged?: true } =>
   session.has('skipDamaged') ? { skipDamaged: true } : {}
 
-/** The list is also printed with --quiet. */
+/** Prints each damaged range as a warning, so that the list also appears with --quiet. */
 export function warnOfSkipped(
   session: Session,
   parts: readonly (SkippedPart & { readonly disk?: number })[],

@@ -1,10 +1,10 @@
-/** The end of `godwit status`: the mesh in one line, and the details of this peer that are not as usual. */
+/** Formats the end of `godwit status`: the mesh in one line, and any unusual details of this peer. */
 import { clean } from '../../base/text.ts'
 import { many } from '../../endpoints/status/page/phrases.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import { viewOf } from '../columns/columns.ts'
 
-/** By the key of a column of `status`. */
+/** For each column of `status`, the condition under which the summary shows that column. */
 const IS_UNUSUAL: Readonly<Record<string, (status: StatusView) => boolean>> = {
   ready: ({ ready }) => !ready,
   removed: ({ removed }) => removed !== '',

@@ -9,12 +9,12 @@ export type TableCell = { readonly text: string; readonly shown: string }
 type Row = readonly TableCell[]
 
 const GAP = '   '
-/** A cut text still tells something. */
+/** The minimum width of a truncated column, at which its text is still useful. */
 const CUT_MIN = 12
-/** What a text may lose before a column is left out for it. */
+/** Texts are truncated down to this width before any column is left out. */
 const TEXT_MIN = 24
 
-/** `rows`: the first may be the header. `width`: of the terminal; undefined: without a limit. */
+/** Formats rows as a table. The first row may be the header. `width` is the terminal's width, or undefined for no limit. */
 export async function table(
   rows: readonly Row[],
   columns: readonly Column[],
@@ -26,7 +26,8 @@ export async function table(
   const limits = width === undefined ? widths : limitsOf(kept, widths, width)
   const cells = rows.map((row) => kept.map((at) => cut(row[at] ?? EMPTY, limits[at] ?? 0)))
   const isRight = kept.map((at) => columns[at]?.right === true)
-  // The package knows the width of every character, and takes a hundred times as long.
+  // cli-table3 is used only for non-ASCII text. It knows the display width of every character, but takes a hundred
+  // times as long.
   if (!cells.flat().every(({ text }) => /^[ -~…]*$/.test(text))) return withPackage(cells, isRight)
   return cells
     .map((row) =>
@@ -44,7 +45,7 @@ export async function table(
 
 const EMPTY: TableCell = { text: '', shown: '' }
 
-/** The columns that are left once there is room, by their places. */
+/** Drops the least important columns until the table fits, and returns the indexes of the remaining columns. */
 function fitting(columns: readonly Column[], widths: readonly number[], width: number): number[] {
   let kept = columns.map((_, at) => at)
   const least = (at: number): number => Math.min(widths[at] ?? 0, TEXT_MIN)
@@ -61,7 +62,7 @@ function fitting(columns: readonly Column[], widths: readonly number[], width: n
 const spanOf = (widths: readonly number[]): number =>
   widths.reduce((sum, each) => sum + each, 0) + GAP.length * (widths.length - 1)
 
-/** Takes what is too much from the widest columns. */
+/** Returns the width of each column, after narrowing the widest columns until the table fits. */
 function limitsOf(kept: readonly number[], widths: readonly number[], width: number): number[] {
   const limits = [...widths]
   for (;;) {

@@ -10,7 +10,7 @@ import {
 } from '../command.ts'
 import { COMMANDS } from '../commands.ts'
 
-/** Its fields keep their meaning within a schema version. */
+/** Returns all commands and options as data. The fields keep their meaning within a schema version. */
 export function commandTree(): object {
   return {
     schema: SCHEMA,

@@ -15,7 +15,10 @@ export const ANSWER_MS = 5_000
 
 type Item = Readonly<Record<string, unknown>>
 
-/** @param method Or a function that asks. */
+/**
+ * Polls a list and shows its changes until Ctrl-C.
+ * @param method The API method that returns the list, or a function that fetches the list.
+ */
 export function watch(
   session: Session,
   method: Method | (() => Promise<Answered>),
@@ -42,13 +45,13 @@ export async function showOrWatch(
   return 0
 }
 
-/** How a command asks again and again. */
+/** The settings of a polling loop. */
 type Polling = {
-  /** For the message of a timeout. */
+  /** The name of the activity in a timeout error. */
   readonly what: string
   readonly pauseMs: number
   readonly notes: { readonly lost: string; readonly back: string }
-  /** Whether to go on after a failure. `lostMs`: since when requests fail. */
+  /** Returns whether to keep polling after a failure. `lostMs` is the time at which requests began to fail. */
   readonly mayPass: (code: string, lostMs: number) => boolean
 }
 

@@ -1,22 +1,22 @@
 /**
- * Decides which requests reach the page of `godwit ui`. Every user of the machine can open its port, and every web page can send
- * requests there.
+ * Decides which requests reach the page of `godwit ui`. Every user of the machine can open its port, and every web page
+ * can send requests there.
  *
  *   /?secret=…  once ─▶ a cookie, and a redirect to /PATH/ ─▶ all other requests need both
  *
- * A browser sends cookies to every port of a host, so the cookie counts for a random path only. Host is checked against DNS
- * rebinding, and Origin against other pages, whose WebSockets carry the cookie.
+ * A browser sends cookies to every port of a host, so the cookie is valid for a random path only. Host is checked
+ * against DNS rebinding, and Origin against other pages, whose WebSockets carry the cookie.
  */
 import { hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 
 type Verdict =
-  /** `url`: without the path of the gate. */
+  /** The request is allowed. `url` has the gate's random path prefix removed. */
   | { readonly kind: 'open'; readonly url: string }
   | { readonly kind: 'welcome'; readonly location: string; readonly cookie: string }
   | { readonly kind: 'closed'; readonly why: string }
 
-/** With any port, because `ssh -L` may give it another. */
+/** Matches a loopback Host header with any port, because `ssh -L` may forward from another port. */
 const LOOPBACK = /^(127\.0\.0\.1|localhost|\[::1\])(:\d{1,5})?$/i
 
 const random = (): string => randomBytes(24).toString('base64url')

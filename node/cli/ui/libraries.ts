@@ -1,15 +1,15 @@
-/** The files of noVNC and xterm.js, as their packages have them. A page loads them when it opens a console. */
+/** Serves the files of noVNC and xterm.js unchanged from their packages. The page loads them when it opens a console. */
 import { readFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 
 const require = createRequire(import.meta.url)
 
-/** Undefined for any other path. */
+/** Returns the content of a library's script, or undefined if `path` names none. */
 export async function libraryFile(path: string): Promise<string | undefined> {
   const [, library, rest = ''] = /^(novnc|xterm|fit)\/((?:[\w-]+\/)*[\w-]+\.m?js)$/.exec(path) ?? []
   if (library === undefined) return undefined
-  // The main file of each lies one folder deep.
+  // Each package's main file is one folder below the package's root.
   const mains: Readonly<Record<string, string>> = {
     novnc: require.resolve('@novnc/novnc'),
     xterm: require.resolve('@xterm/xterm'),

@@ -1,4 +1,7 @@
-/** Opens an address in the browser of this desktop. It goes through a private file, because all users can read a program's arguments. */
+/**
+ * Opens an address in the browser of this desktop. The address contains a secret and is passed in a private file,
+ * because all users can read a program's arguments.
+ */
 import { spawn } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,7 +10,7 @@ import type { Io } from '../invocation.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, string>> = { darwin: 'open', win32: 'explorer.exe' }
 
-/** Undefined without a desktop. Disposal deletes the file. */
+/** Opens the browser, or returns undefined if there is no desktop. Disposing the result deletes the temporary file. */
 export function openBrowser({ env, stdoutTty }: Io, address: string): Disposable | undefined {
   const hasDisplay = Boolean(env['DISPLAY'] || env['WAYLAND_DISPLAY'])
   const opener = OPENERS[process.platform] ?? (hasDisplay ? 'xdg-open' : undefined)
@@ -17,7 +20,7 @@ export function openBrowser({ env, stdoutTty }: Io, address: string): Disposable
   writeFileSync(file, `<!doctype html><meta http-equiv="refresh" content="0;url=${address}">`, {
     mode: 0o600,
   })
-  // The address is printed as well.
+  // A failure to open the browser is ignored, because the address is also printed.
   spawn(opener, [file], { stdio: 'ignore', detached: true })
     .on('error', () => {})
     .unref()

@@ -1,28 +1,34 @@
-/** What the page can do. Each action is a command line, which the page shows and `godwit ui` runs; both make it from this table. */
+/**
+ * The actions of the page. Each action is a command line, which the page shows and `godwit ui` runs. Both build it from
+ * this table.
+ */
 
 export type Field = {
   readonly name: string
   readonly label: string
-  /** It is an argument. Any other field is the flag of its name. */
+  /** Whether the field is a positional argument. Any other field becomes the flag with its name. */
   readonly isWord?: true
   readonly isRequired?: true
   readonly input?: 'checkbox' | 'datetime-local'
-  /** What the page offers for it. */
+  /** The list from which the page suggests values for the field. */
   readonly choices?: 'targets' | 'images' | 'sites'
   readonly hint?: string
 }
 
 export type Action = {
-  /** Of its button. Without one it is for the page's own use. */
+  /** The label of the action's button. An action without a title is only for the page's internal use. */
   readonly title?: string
-  /** `$` stands for the VM or the fleet. */
+  /** The command line, in which `$` stands for the VM or the fleet. */
   readonly line: string
   readonly fields?: readonly Field[]
-  /** Asked first. Restores, and the rollback to an earlier revision, ask by themselves as in a terminal. */
+  /**
+   * The confirmation that is asked before the command runs. Restores, and the rollback to an earlier revision, ask
+   * their own question as in a terminal.
+   */
   readonly question?: string
-  /** Its form shows the same command with --dry-run. */
+  /** Whether the action's form shows the output of the same command with --dry-run. */
   readonly hasForecast?: true
-  /** It can be cancelled. */
+  /** Whether the action runs a job, which the page can cancel. */
   readonly isJob?: true
 }
 
@@ -97,10 +103,10 @@ export const ACTIONS = {
 
 export type ActionName = keyof typeof ACTIONS
 
-/** `action`, `subject`, `forecast` and the fields of the action. */
+/** A request from the page, with the keys `action`, `subject`, `forecast` and the fields of the action. */
 export type Order = Readonly<Record<string, string>>
 
-/** From a command to the page. The page sends `yes`, `no` or `cancel`. */
+/** A message from a running command to the page. In the other direction the page sends `yes`, `no` or `cancel`. */
 export type Report =
   | { readonly kind: 'out' | 'err' | 'question'; readonly text: string }
   | { readonly kind: 'exit'; readonly code: number }
@@ -108,7 +114,7 @@ export type Report =
 export const actionOf = (name = ''): Action | undefined =>
   Object.hasOwn(ACTIONS, name) ? ACTIONS[name as ActionName] : undefined
 
-/** The command line without `godwit`, or why the order is refused. */
+/** Returns the words of the command line without `godwit`, or a text that says why the order is refused. */
 export function wordsOf(order: Order): string[] | string {
   const action = actionOf(order['action'])
   if (action === undefined) return 'the page has no such action'
