@@ -2,15 +2,16 @@
  * Virtual time: a heap of due events, ordered by time and then by order of scheduling. `run` jumps from one event to
  * the next, so nothing waits. Everything in a simulation happens inside such an event.
  *
- * Time is counted in whole microseconds, and any delay above 0 takes at least one: a wait for a moment that rounding has
- * put a fraction ahead ends, however often it is repeated. Events that go on without any delay end the run (`STILL_MAX`).
+ * Time is counted in whole microseconds, and any delay above 0 takes at least one microsecond. Otherwise code could
+ * wait again and again for a deadline that rounding has put a fraction of a microsecond ahead. Events that go on
+ * without any delay end the run (`STILL_MAX`).
  */
 import { createHash, type Hash } from 'node:crypto'
 import type { Clock, Timer } from '../protocols/clock.ts'
 import { random, type Random } from './random.ts'
 import { Stillness } from './stillness.ts'
 
-/** Events at one moment. A storm of 2,048 peers that start together stays far below it. */
+/** The limit on the number of events at one virtual time. Even 2,048 peers that start together stay far below it. */
 const STILL_MAX = 1_000_000
 
 class Due implements Timer {
@@ -31,14 +32,14 @@ class Due implements Timer {
 
 export class World {
   readonly seed: number
-  /** Events that have run. */
+  /** The number of events that have run. */
   steps = 0
   /**
-   * Starts and ends of guests on all hosts. A checker that runs after every event reads here whether any guest
-   * changed.
+   * The number of times that a guest has started or ended on any host. A checker that runs after every event uses it to
+   * see whether any guest has changed.
    */
   changes = 0
-  /** The newest lines, oldest first. The report of a failing seed shows them. */
+  /** The most recent trace lines, oldest first. The report of a failing seed shows them. */
   readonly trace: string[] = []
   readonly #traceMax: number
   readonly #heap: Due[] = []
@@ -55,12 +56,12 @@ export class World {
     this.#stillness = new Stillness(stillMax)
   }
 
-  /** A whole number of microseconds. */
+  /** The virtual time in ms, with a resolution of one microsecond. */
   get nowMs(): number {
     return this.#nowMs
   }
 
-  /** Dice of their own for each purpose. */
+  /** Returns a random generator that is derived from the seed and `purpose`, so that each purpose has its own sequence. */
   random(purpose: string): Random {
     return random(this.seed, purpose)
   }
@@ -69,12 +70,15 @@ export class World {
     return this.#schedule(delayMs > 0 ? this.#nowUs + Math.ceil(delayMs * 1_000) : this.#nowUs, run)
   }
 
-  /** Runs `run` at that time, or now if it has passed. Of two events the one with the later time never runs first. */
+  /**
+   * Schedules `run` for `atMs`, or for the current time if `atMs` has passed. An event with a later time never runs
+   * before an event with an earlier time.
+   */
   at(atMs: number, run: () => void): Timer {
     return this.#schedule(Math.max(this.#nowUs, Math.ceil(atMs * 1_000)), run)
   }
 
-  /** A clock that starts at this wall time. */
+  /** Returns a clock on virtual time whose wall time starts at `wallStartMs`. */
   clock(wallStartMs = 1_800_000_000_000): Clock {
     return {
       nowMs: () => this.nowMs,
@@ -92,14 +96,14 @@ export class World {
   }
 
   /**
-   * The hash of all lines so far. It is equal for two runs of one seed, unless something from outside entered the
-   * simulation.
+   * Returns the hash of all trace lines so far. It is equal for two runs of one seed, unless something from outside
+   * entered the simulation.
    */
   hash(): string {
     return this.#hash.copy().digest('hex')
   }
 
-  /** Nothing is left to find out: `run` returns after this event. */
+  /** Ends the simulation early: `run` returns after the current event. */
   finish(): void {
     this.#isOver = true
   }

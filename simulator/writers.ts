@@ -8,7 +8,7 @@ import type { Cluster } from './cluster.ts'
 import type { SimHost } from './host.ts'
 import type { Random } from './random.ts'
 
-/** Between two writes of a client. */
+/** The interval between two writes of a client. */
 const EVERY_MS = 150
 
 export class Writers {

@@ -1,7 +1,7 @@
 /**
- * Checksums within records and small files, placed so that versions that do not know them can read on: a record gets
- * one more field at its end, which they drop as an unknown one; a number in digits gets a fraction that is too small to
- * change it.
+ * Adds checksums to records and small files in such a way that releases without checksums can still read them. A record
+ * gets one more field at its end, which those releases drop as unknown. A number in digits gets a fraction that is too
+ * small to change it.
  *
  *   a record           { ...fields, sum }    sum: u32, the CRC-32 of the key and of all bytes before these four
  *   a number N         N.0{20}SUM            SUM: ten digits, the CRC-32 of the key and of N
@@ -10,10 +10,13 @@
 import assert from 'node:assert/strict'
 import { crc32 } from 'node:zlib'
 
-/** MessagePack: the text `sum`, and the type u32. */
+/** The MessagePack bytes for the field name `sum`, followed by the type tag of a u32. */
 const FIELD = Buffer.from([0xa3, 0x73, 0x75, 0x6d, 0xce])
 const SUM_BYTES = 4
-/** MessagePack: a map of up to 15 fields has their number in its first byte, and a larger one in the next two. */
+/**
+ * The MessagePack headers of maps. A map of up to 15 fields has its size in the first byte, and a larger map in the
+ * next two bytes.
+ */
 const SHORT_MAP = 0x80
 const SHORT_MAP_FIELDS_MAX = 15
 const LONG_MAP = 0xde
@@ -22,7 +25,10 @@ const SUMMED_DIGITS = /^(\d{1,16})\.0{20}(\d{10})$/
 
 export const isDigits = (value: Uint8Array): boolean => DIGITS.test(textOf(value))
 
-/** The value with its checksum, as it is written to disk. Does nothing if it has one. */
+/**
+ * Returns the value with its checksum, as it is written to disk. A value that already has a checksum is returned
+ * unchanged.
+ */
 export function withSum(at: string, value: Uint8Array): Uint8Array {
   if (value.length === 0 || hasSum(at, value)) return value
   if (isDigits(value))
@@ -34,7 +40,7 @@ export function withSum(at: string, value: Uint8Array): Uint8Array {
   return summed
 }
 
-/** Whether the value is exactly what was written under this key. False for a value without a checksum. */
+/** Returns whether the value has a valid checksum for the key `at`, and so is exactly what was written under that key. */
 export function hasSum(at: string, value: Uint8Array): boolean {
   const digits = SUMMED_DIGITS.exec(textOf(value.subarray(0, 48)))
   if (digits !== null) return Number(digits[2]) === sumOf(at, Buffer.from(digits[1] ?? ''))
@@ -61,7 +67,7 @@ const sumOf = (at: string, body: Uint8Array): number => crc32(body, crc32(at))
 const textOf = (value: Uint8Array): string =>
   Buffer.from(value.buffer, value.byteOffset, value.length).toString('latin1')
 
-/** A JSON object as text, with the field `sum` at its end. Versions without checksums drop that field. */
+/** Serializes an object as JSON, with a checksum in the last field, `sum`. Releases without checksums drop that field. */
 export function jsonWithSum(fields: object): string {
   const text = JSON.stringify(fields, undefined, 2).replace(/\n\}$/, ',\n')
   return `${text}  "sum": "${hexSum(text)}"\n}\n`
@@ -70,8 +76,9 @@ export function jsonWithSum(fields: object): string {
 const JSON_SUM = /  "sum": "([0-9a-f]{8})"\n\}\n$/
 
 /**
- * Reads such a text. `plain`: the fields that versions without checksums write; a text without a checksum may have no
- * others.
+ * Parses and checks a text from `jsonWithSum`. `plain` lists the fields that releases without checksums write. A text
+ * without a checksum may have no other fields.
+ *
  * @throws Error when the text changed on disk.
  */
 export function readJsonWithSum(text: string, plain: readonly string[]): unknown {

@@ -1,6 +1,7 @@
 /**
- * Port: the repositories of backups that this peer uses, each named by its *place*: the absolute path of a folder, or s3://bucket/path.
- * Keys and credentials go in through `open` and stay on this host. Real: peer-backups.ts.
+ * Port: the backup repositories that this peer uses. Each is named by its location, called its *place*: the absolute
+ * path of a folder, or s3://bucket/path. Keys and credentials are passed to `open` and stay on this host.
+ * peer-backups.ts has the real implementation.
  */
 import type { GodwitError } from '../../protocols/errors.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -16,9 +17,12 @@ export type Stores = { readonly chunks: ChunkStore; readonly manifests: Manifest
 export type Task = {
   readonly signal: AbortSignal
   progress(figures: { phase?: string; doneBytes?: number; totalBytes?: number }): void
-  /** Gets the size of each object that is read or written. */
+  /** A callback that receives the size of each object that is read or written. */
   readonly count?: (bytes: number) => void
-  /** Gets the name of the site for whose budget the task waits; empty when it goes on. */
+  /**
+   * A callback that receives the name of the site for whose traffic budget the task waits, and an empty string when the
+   * task resumes.
+   */
   readonly onWait?: (site: string) => void
 }
 
@@ -33,27 +37,36 @@ export type Opening = {
   readonly key?: string | undefined
   readonly login?: Login | undefined
   readonly plain: boolean
-  /** Backups will be written, so a repository is made if the place has none. */
+  /** Whether backups will be written. If so, a repository is created where there is none. */
   readonly writes: boolean
-  /** Also if this peer has seen one there before, or the folder looks like a bare mount point. */
+  /**
+   * Whether to create a repository even if this peer has seen one at this location before, or the folder looks like a
+   * mount point without its disk.
+   */
   readonly isNew: boolean
 }
 
-/** `key`: absent for a plain repository. `isFresh`: this peer has made the key, and no operator has seen it. */
+/**
+ * The result of opening a repository. `key` is absent if the repository is unencrypted. `isFresh` means that this peer
+ * generated the key, and no operator has seen it.
+ */
 export type Opened = { readonly key?: string; readonly isFresh: boolean }
 
 export type Order = Pick<Backup, 'schedule' | 'site' | 'storedMs'> & { readonly point: Point }
 
-/** `bytes`: that were read. */
+/** The result of verifying backups: the number of bytes read, and the faults found. */
 export type Verified = {
   readonly bytes: number
   readonly faults: readonly { readonly backup: Backup; readonly why: string }[]
 }
 
-/** `bytes`: that it has deleted. `areVersionsKept`: by a bucket, so they still take room. */
+/**
+ * The result of a sweep, which deletes unreferenced data. `bytes` is the amount deleted. `areVersionsKept` means that
+ * the bucket keeps old versions of deleted objects, which still take up space.
+ */
 export type Swept = { readonly bytes: number; readonly areVersionsKept: boolean }
 
-/** Of a task whose place does not answer. */
+/** The phase that a task shows while its repository does not answer. */
 export const SILENT_PHASE = 'waiting for its place'
 
 export const silentPlace = (place: string): GodwitError =>
@@ -64,22 +77,28 @@ export const silentPlace = (place: string): GodwitError =>
   )
 
 export type Backups = {
-  /** Whether the place has not answered for PLACE_SILENT_MS. Its tasks wait meanwhile, and new calls fail. */
+  /** Returns whether the repository has not answered for PLACE_SILENT_MS. Its tasks wait meanwhile, and new calls fail. */
   isSilent(place: string): boolean
-  /** Checks a place, and remembers how to use it. The other functions refuse a place that was never opened. */
+  /**
+   * Checks a repository, and remembers its key and credentials. The other functions refuse a repository that was never
+   * opened.
+   */
   open(place: string, opening: Opening, done: Done<Opened>): void
-  /** The URL that an operator has given for the server of a bucket. */
+  /** Returns the URL that an operator has given for the server of a bucket. */
   endpoint(place: string, done: Done<string | undefined>): void
-  /** @param vm The id of a VM; undefined for all. */
+  /** Lists the backups in a repository. @param vm The id of a VM, or `undefined` for all VMs. */
   list(place: string, vm: string | undefined, done: Done<Listing>): void
-  /** All of the point is in this peer's store, and stays there meanwhile. */
+  /**
+   * Writes a recovery point to the repository as a backup. The whole point must be in this peer's store, and stay there
+   * until `done`.
+   */
   save(place: string, order: Order, task: Task, done: Done<Backup>): void
-  /** Done when its images are synced in this peer's store. */
+  /** Reads a backup into this peer's store, and calls `done` once its images are synced to disk. */
   load(place: string, backup: Backup, task: Task, done: Done<void>): void
   verify(place: string, backups: readonly Backup[], task: Task, done: Done<Verified>): void
-  /** Deletes records. Their data stay until a sweep. */
+  /** Deletes the records of backups. Their data stay in the repository until a sweep. */
   forget(place: string, backups: readonly Named[], done: Done<void>): void
-  /** Undefined if the repository is in use. */
+  /** Deletes the data that no backup references. The result is `undefined` if the repository is in use. */
   sweep(place: string, task: Task, done: Done<Swept | undefined>): void
   lastDrill(place: string, vm: string, done: Done<Drill | undefined>): void
   noteDrill(place: string, vm: string, drill: Drill, done: Done<void>): void

@@ -1,28 +1,34 @@
 /**
- * Where each blob of a repository is, by its id. A row only points at the blob's entry in the table of its pack, which may be in a file
- * (index-files.ts). So a blob takes 22 to 30 bytes of memory.
+ * Maps the id of each blob in a repository to its location. A row only points at the blob's entry in the table of its
+ * pack, which may be in a file (index-files.ts). So a blob takes 22 to 30 bytes of memory.
  *
- * Of two places of a blob the first counts. Whole blobs come first, and a patch only after its base. So no chain is a circle, although two
- * hosts may have patched two chunks against each other, and a patch without a base counts as missing. So does what a pack has lost because
- * it was cut short.
+ * If a blob is stored twice, the copy that is added first counts. Whole blobs are added first, and a patch only after
+ * its base. So no chain of patches has a cycle, although two hosts may have patched two chunks against each other. A
+ * patch without a base counts as missing, and so does a blob beyond the end of a truncated pack.
  */
 import { HASH_BYTES } from '../images/merkle.ts'
 import { IdTable } from './id-table.ts'
 
-/** The table of a pack: a Buffer, or a part of a file. */
+/** A pack's table of contents, held in a Buffer or in a part of a file. */
 export type Table = { readonly length: number; subarray(start: number, end: number): Buffer }
 
-/** `isSuspect`: it was found damaged, so new backups use nothing of it. `table`: absent if it cannot be read. */
+/**
+ * An object of the repository that holds many blobs. `isSuspect` means that the pack was found damaged, so new backups
+ * use none of its blobs. `table` is absent if it cannot be read.
+ */
 export type Pack = {
   readonly id: string
   readonly bytes: number
   readonly isSuspect: boolean
   table?: Table | undefined
-  /** The name of the index object that has its table. */
+  /** The name of the index object that contains the pack's table. */
   index?: string | undefined
 }
 
-/** `pack`: its number in the index. `start`: from the beginning of the pack. `base`: of a patch, the row of its base, which is a lower one. */
+/**
+ * The location of a blob. `pack` is the pack's number in the index, and `start` is the blob's offset in the pack. For a
+ * patch, `base` is the row of its base, which is always a lower row.
+ */
 export type Blob = {
   readonly id: Buffer
   readonly pack: number
@@ -31,19 +37,25 @@ export type Blob = {
   readonly base?: number | undefined
 }
 
-/** The first `size` rows of a table, which never change. */
+/** A view of the first `size` rows of a `BlobTable`. These rows never change. */
 export type Blobs = {
   readonly size: number
-  /** The number of its row; -1 if there is none. */
+  /** Returns the row of the blob with this id, or -1 if there is none. */
   find(id: Buffer): number
   at(row: number): Blob
 }
 
-/** Of a table: the id of a blob, and its sealed length. The id of its base follows if the length has the bit IS_PATCH. */
+/**
+ * The size of an entry in a pack's table: the blob's id and its sealed length. If the length has the bit IS_PATCH, the
+ * id of the blob's base follows.
+ */
 const ENTRY_BYTES = HASH_BYTES + 4
 export const IS_PATCH = 2 ** 31
 
-/** `at`: of the entry in the table of the pack. `start`: of the blob in the pack. */
+/**
+ * The row of one blob. `at` is the offset of the blob's entry in the pack's table, and `start` is the offset of the
+ * blob in the pack.
+ */
 type Row = readonly [key: number, pack: number, at: number, start: number]
 
 export class BlobTable {
@@ -52,7 +64,7 @@ export class BlobTable {
   /** Patches whose base is in no pack so far. */
   #waiting: Row[] = []
 
-  /** @param addedBytes By which sealing makes a table longer. */
+  /** Adds the blobs of these packs. @param addedBytes The number of bytes that sealing adds to a pack's table. */
   addPacks(packs: readonly Pack[], addedBytes: number): void {
     this.#rows.reserve(packs.reduce((sum, { table }) => sum + (table?.length ?? 0), 0) / ENTRY_BYTES)
     for (const pack of packs) this.#addPack(pack, addedBytes)
@@ -62,7 +74,7 @@ export class BlobTable {
     }
   }
 
-  /** Later packs do not show in it. */
+  /** Returns a view of the current blobs. Packs that are added later do not appear in the view. */
   snapshot(): Blobs {
     const { size } = this.#rows
     const find = (id: Buffer): number => {
@@ -87,7 +99,7 @@ export class BlobTable {
     }
   }
 
-  /** Whether its base is there. */
+  /** Adds a patch if its base is in the table, and returns whether the base was found. */
   #addPatch(row: Row): boolean {
     const hasBase = this.#find(this.#baseId(row[1], row[2])) !== -1
     if (hasBase) this.#add(row)

@@ -1,4 +1,7 @@
-/** Sends signed requests to one S3 bucket. Every request of a repository may be repeated, so it repeats those that fail for a passing reason. */
+/**
+ * Sends signed requests to one S3 bucket. All requests of a repository are idempotent, so the client retries them after
+ * transient failures.
+ */
 import { hash } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,16 +14,22 @@ import { OBJECT_BYTES_MAX, unusable } from './objects.ts'
 
 export type Question = {
   readonly method: 'DELETE' | 'GET' | 'PUT'
-  /** Empty for the bucket itself. */
+  /** The object's key, or an empty string to address the bucket itself. */
   readonly key: string
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Uint8Array
-  /** Why an answer with status 200 counts as a failure of the link. */
+  /**
+   * Checks the body of a response with status 200. If it returns a reason, the response counts as a network failure and
+   * is retried.
+   */
   readonly whyIncomplete?: (content: Buffer) => string | undefined
 }
 
-/** `code`: of a refusal, if S3 has sent it. The rest of that body repeats the request, so it is passed on nowhere. */
+/**
+ * A response of the server. `code` is S3's error code, if it sent one. The rest of an error's body echoes the request,
+ * so it is never passed on.
+ */
 export type Answer = {
   readonly status: number
   readonly code: string
@@ -30,15 +39,21 @@ export type Answer = {
 
 export type Link = { readonly signal?: AbortSignal; readonly limiters?: RateLimiters }
 
-/** The pauses double from `first` to `longest`. A job outlasts a restart of the server, or a router's. */
+/**
+ * The backoff between retries, which doubles from `first` to `longest`. Retrying for `inAll` lets a job survive a
+ * restart of the server or of a router.
+ */
 const RETRY_MS = { first: 250, longest: 20_000, inAll: 5 * 60_000 }
-/** Until the server has answered once: its address may be mistyped. */
+/** How long to retry if the server has never answered. It is short because the server's address may be mistyped. */
 const FIRST_CONTACT_MS = 4_000
-/** Without a byte of the answer. */
+/** A request times out after this long without a byte of the response. */
 const SILENT_MS = 60_000
-/** For the deadline of an upload: 128 kbit/s. */
+/** The slowest upload rate that a request's timeout allows for: 128 kbit/s. */
 const BYTES_PER_MS_MIN = 16
-/** What a rate limit lets pass at once. S3 closes an upload after 20 s without a byte. */
+/**
+ * Uploads pass the rate limiter in pieces of this size. Pieces are small because S3 closes an upload after 20 s without
+ * a byte.
+ */
 const PIECE_BYTES = 16 * 1024
 
 const PASSING_CODES = new Set(['RequestTimeout', 'IncompleteBody', 'BadDigest', 'OperationAborted'])
@@ -65,7 +80,10 @@ export class BucketClient {
     return this.#login.endpoint?.replace(/\/+$/, '') ?? `https://s3.${this.#region}.amazonaws.com`
   }
 
-  /** @throws GodwitError if the server cannot be reached. A refusal is an answer. */
+  /**
+   * Sends a request with retries, and returns the response even if it has an error status. @throws GodwitError if the
+   * server cannot be reached.
+   */
   async ask(question: Question): Promise<Answer> {
     const region = this.#region
     const answer = await this.#persist(question)
@@ -88,7 +106,7 @@ export class BucketClient {
         signal?.throwIfAborted()
         if (isOver()) throw unusable(this.#place, `${this.server}: ${describeError(error)}`)
       }
-      // Requests that were refused together must not return together.
+      // The jitter keeps requests that were refused together from being retried together.
       await sleep(pauseMs * (0.5 + Math.random() / 2), undefined, signal && { signal })
     }
   }
@@ -133,7 +151,10 @@ export class BucketClient {
     }
   }
 
-  /** Anew for each attempt, because a signature expires. It looks for no other credentials than those that it was given. */
+  /**
+   * Signs a request, using only the credentials that the client was given. Each attempt is signed again, because a
+   * signature expires.
+   */
   #signed({ body, headers, key, method, query }: Question): { url: URL; headers: Record<string, string> } {
     const { accessKeyId = '', secretAccessKey = '' } = this.#login
     const path = [this.bucket, ...(key === '' ? [] : key.split('/'))].map(encodeURIComponent).join('/')
@@ -147,7 +168,7 @@ export class BucketClient {
         headers: {
           ...headers,
           'x-amz-content-sha256': hash('sha256', body ?? ''),
-          // A bucket with Object Lock takes nothing without a checksum.
+          // A bucket with Object Lock rejects uploads without a checksum.
           ...(body && { 'content-md5': hash('md5', body, 'base64'), 'content-length': String(body.length) }),
         },
       },
@@ -157,7 +178,7 @@ export class BucketClient {
   }
 }
 
-/** The region that a refusal names as the bucket's. */
+/** Returns the bucket's region if a redirect or an error response names it. */
 function regionIn({ content, headers, status }: Answer): string | undefined {
   if (![301, 307, 400].includes(status)) return undefined
   const named = headers['x-amz-bucket-region'] ?? /<Region>([^<]*)</.exec(content.toString())?.[1]

@@ -1,4 +1,7 @@
-/** The objects of a repository in an S3 bucket. Invariant: only S3's own NoSuchKey means that an object is absent, and only a whole list counts. */
+/**
+ * Stores the objects of a repository in an S3 bucket. Invariant: only S3's own NoSuchKey means that an object is
+ * absent, and only a complete listing is accepted.
+ */
 import type { Login } from './backups.ts'
 import { type Answer, BucketClient, type Link, type Question } from './bucket-client.ts'
 import { type Listed, type Objects, unusable } from './objects.ts'
@@ -6,7 +9,7 @@ import { type Listed, type Objects, unusable } from './objects.ts'
 const CREDENTIALS = 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and type the command again'
 const REGION = "set AWS_REGION to the bucket's region, and type the command again"
 
-/** By the code of a refusal, or its status. */
+/** Advice for the operator, keyed by S3's error code or by the HTTP status. */
 const ADVICE: Readonly<Record<number | string, string>> = {
   RequestTimeTooSkewed: 'correct the clock of this host',
   AuthorizationHeaderMalformed: REGION,
@@ -27,14 +30,17 @@ export function bucketObjects(place: string, login: Login = {}, link: Link = {})
     .join('')
   let keepsVersions = false
 
-  /** Undefined for a status in `expected`. */
+  /**
+   * Sends a request, and throws on an error response. Returns `undefined` instead if the error's status is in
+   * `expected`.
+   */
   async function ask(question: Question, ...expected: number[]): Promise<Answer | undefined> {
     const answer = await client.ask(question)
     const { code, status } = answer
     if (status < 300) return answer
     if (code === 'NoSuchBucket')
       throw unusable(place, `${client.server} has no bucket ${client.bucket}`, 'create the bucket')
-    // A proxy that has lost its server answers 404 too.
+    // A 404 counts only with the code NoSuchKey, because a proxy that has lost its server answers 404 too.
     if (expected.includes(status) && (status !== 404 || code === 'NoSuchKey')) return undefined
     throw unusable(place, `${client.server} answers ${status} ${code}`.trim(), ADVICE[code] ?? ADVICE[status])
   }
@@ -45,14 +51,15 @@ export function bucketObjects(place: string, login: Login = {}, link: Link = {})
     async create(name, body) {
       const headers = { 'if-none-match': '*' }
       const made = await ask({ method: 'PUT', key: prefix + name, body, headers }, 409, 412, 501)
-      // Some servers know no conditions.
+      // Some servers do not support conditional writes, so this falls back to a plain write if the object is absent.
       if (made === undefined && (await this.get(name)) === undefined) await this.put(name, body)
     },
     async get(name, range) {
       const end = range && range.start + range.length
       const headers = range && end ? { range: `bytes=${range.start}-${end - 1}` } : {}
       const answer = await ask({ method: 'GET', key: prefix + name, headers }, 404, 416)
-      // A server may ignore the range, or answer it with 200.
+      // A server may ignore the range, or serve the range with status 200, so `content-range` decides whether to slice
+      // the body.
       return answer?.headers['content-range'] ? answer.content : answer?.content.subarray(range?.start, end)
     },
     async list(folder) {
@@ -83,7 +90,10 @@ export function bucketObjects(place: string, login: Login = {}, link: Link = {})
   }
 }
 
-/** A page of a list has its end, and says that it is the last or names the next. */
+/**
+ * Returns a reason if a page of a listing is incomplete. A complete page has its closing tag, and either says that it
+ * is the last page or names the next.
+ */
 function whyIncomplete(content: Buffer): string | undefined {
   const xml = content.toString()
   const isWhole =

@@ -5,21 +5,30 @@ import type { Blob } from './blob-table.ts'
 import type { Index } from './pack-index.ts'
 import { readBlobs, type Reader } from './packs.ts'
 
-/** Of the blobs that are in memory together. */
+/** The limits on a batch of blobs, which are held in memory together. */
 const BATCH_BYTES = 16 * 1024 ** 2
 const BATCH_CHAINS = 4_096
 
-/** The blobs that make the chunk of a row: a whole one first, and its own last. */
+/**
+ * Returns the blobs that are needed to rebuild a row's chunk: a whole blob first, then patches, ending with the row's
+ * own blob.
+ */
 export function linksOf({ blobs }: Index, row: number): Blob[] {
   const links = [blobs.at(row)]
   for (let base = links[0]?.base; base !== undefined; base = links[0]?.base) links.unshift(blobs.at(base))
   return links
 }
 
-/** `chain`: undefined if a blob has changed, which `blob` then is. Otherwise `blob` is that of the row. */
+/**
+ * The result of reading a row's chain of patches. If a blob is damaged, `chain` is `undefined` and `blob` is the
+ * damaged blob. Otherwise `blob` is the row's own blob.
+ */
 type ReadChain = { readonly row: number; readonly blob: Blob; readonly chain: Chain | undefined }
 
-/** In the order of `rows`. A base that neighbours share is read once. */
+/**
+ * Reads the chains of `rows` in order, and yields them in batches. A base that several chains of a batch share is read
+ * once.
+ */
 export async function* readChains(reader: Reader, rows: Iterable<number>): AsyncGenerator<ReadChain[]> {
   let [batch, blobs, bytes] = [new Map<number, Blob[]>(), new Map<string, Blob>(), 0]
   for (const row of rows) {
@@ -55,7 +64,10 @@ async function readBatch(
 
 const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
 
-/** The chunk as one frame, which is empty without `packs`. Undefined unless the chain leads to `id`. */
+/**
+ * Rebuilds a chunk from its chain, and returns it as one compressed frame, or as an empty frame if `packs` is false.
+ * Returns `undefined` unless the chunk matches `id`.
+ */
 export async function rebuild(id: string, chain: Chain, packs: boolean): Promise<Uint8Array | undefined> {
   const { chains, transfer } = movable([chain])
   return (
@@ -63,7 +75,10 @@ export async function rebuild(id: string, chain: Chain, packs: boolean): Promise
   )[0]
 }
 
-/** For a worker: a message would copy all of the buffer that a frame is a part of. */
+/**
+ * Copies the chains into one buffer that can be transferred to a worker. Posting the frames directly would copy the
+ * whole underlying buffer of each.
+ */
 export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
   const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))
   let at = 0

@@ -1,7 +1,8 @@
 /**
- * The objects of a repository as files in a folder.
+ * Stores the objects of a repository as files in a folder.
  *
- * Invariant: only `create` writes where there is no marker. So the mount point of a disk that was pulled out stays empty.
+ * Invariant: only `create` writes where there is no marker file. So the mount point of a disk that was pulled out stays
+ * empty.
  */
 import { link, mkdir, open, readdir, readFile, realpath, rename, rm, stat, unlink } from 'node:fs/promises'
 import { randomBytes } from 'node:crypto'
@@ -19,7 +20,7 @@ import {
   unusable,
 } from './objects.ts'
 
-/** A plain repository has the disks of guests as they are. */
+/** Only the owner has access, because an unencrypted repository exposes the contents of guests' disks. */
 const [FILE_MODE, FOLDER_MODE] = [0o600, 0o700]
 
 export function folderObjects(root: string): Objects {
@@ -56,7 +57,7 @@ export function folderObjects(root: string): Objects {
     const path = join(root, name)
     const draft = `${path}.${randomBytes(8).toString('hex')}${PARTIAL}`
     await writeWhole(draft, (file) => file.writeFile(content), FILE_MODE)
-    // FAT has no links.
+    // FAT has no hard links, so a rename is the fallback.
     await link(draft, path).catch(async () => (await exists(path)) || rename(draft, path))
     await rm(draft, { force: true })
     await syncFolder(root)
@@ -101,7 +102,8 @@ export function folderObjects(root: string): Objects {
     // The page cache may answer a read although the file system is frozen or its server is gone. Deleting a file that does not exist
     // has to ask the file system, and changes nothing.
     probe: () => unlink(join(root, `probe-${randomBytes(8).toString('hex')}`)),
-    // Synced, because a pack may be deleted only once no record that needs it can come back.
+    // The deletion is synced, because a pack may be deleted only once no record that needs it can reappear after a
+    // power cut.
     remove: (name) =>
       described(
         rm(join(root, name), { force: true })
@@ -113,7 +115,7 @@ export function folderObjects(root: string): Objects {
 
 const MOUNT_FOLDERS = /^\/(mnt|media|run\/media)(?=\/|$)/
 
-/** Why a folder looks like the mount point of a disk that is not mounted; undefined if it does not. */
+/** Returns why a folder looks like the mount point of a disk that is not mounted, or `undefined` if it does not. */
 export async function whyUnmounted(folder: string, fstab = '/etc/fstab'): Promise<string | undefined> {
   const nearest = (await exists(folder)) ? folder : dirname(folder)
   const path = await realpath(nearest).catch(() => undefined)

@@ -1,7 +1,10 @@
-/** Rows of numbers that are found by an id, outside of the heap: a Map would take 200 bytes for each of millions of blobs. */
+/**
+ * A hash table from ids to rows of numbers, stored outside the JavaScript heap. A Map would take 200 bytes for each of
+ * millions of blobs.
+ */
 import { HASH_BYTES } from '../images/merkle.ts'
 
-/** In a fuller table look-ups become slow. */
+/** The highest load factor of the hash table. Above it, look-ups become slow. */
 const LOAD_MAX = 0.7
 
 /**
@@ -12,15 +15,15 @@ export class IdTable {
   size = 0
   readonly #width: number
   #words = new Uint32Array(0)
-  /** Open addressing: the number of a row plus one. */
+  /** The hash slots, with open addressing. A slot holds a row's number plus one, or 0 if it is empty. */
   #slots = new Uint32Array(1)
 
-  /** @param width Words in a row. */
+  /** @param width The number of 32-bit words in a row. */
   constructor(width: number) {
     this.#width = width
   }
 
-  /** The number of the row; -1 if there is none. */
+  /** Returns the number of the row that has `key` and satisfies `isSame`, or -1 if there is none. */
   find(key: number, isSame: (row: number) => boolean): number {
     const mask = this.#slots.length - 1
     for (let slot = key & mask; ; slot = (slot + 1) & mask) {
@@ -39,7 +42,7 @@ export class IdTable {
     this.#place(this.size++)
   }
 
-  /** Makes room for this many more rows, and then for a quarter more. */
+  /** Ensures capacity for `more` further rows. When the table has to grow, it gets a quarter more than it needs. */
   reserve(more: number): void {
     if ((this.size + more) * this.#width <= this.#words.length) return
     const rows = Math.ceil(1.25 * (this.size + more))
@@ -60,7 +63,7 @@ export class IdTable {
 export class IdSet {
   readonly #rows = new IdTable(HASH_BYTES / 4)
 
-  /** Whether it is new. */
+  /** Adds the id, and returns whether it was new. */
   add(id: Buffer): boolean {
     const words = Array.from({ length: HASH_BYTES / 4 }, (_, column) => id.readUInt32BE(4 * column))
     const isSame = (row: number): boolean =>

@@ -1,8 +1,9 @@
 /**
- * This host's copies of the index objects of one place. An object never changes, so it is downloaded once, and the tables in a large one
- * are read from its file when they are needed. A file has the opened content, and then its CRC-32.
+ * Caches the index objects of one repository in files on this host. An object never changes, so it is downloaded once.
+ * The tables in a large object are read from its file on demand. A file holds the decrypted content, followed by its
+ * CRC-32.
  *
- * Nothing depends on the copies: on a disk without room the objects stay in memory.
+ * The cache is optional: if the disk lacks space, the objects stay in memory.
  */
 import { closeSync, openSync, readSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, stat, statfs, utimes, writeFile } from 'node:fs/promises'
@@ -11,27 +12,36 @@ import { crc32 } from 'node:zlib'
 import { PARTIAL } from '../files/system/durable.ts'
 import type { Table } from './blob-table.ts'
 
-/** `tableAt` stays valid while its result is in use. `content` is for one reading, and not to be kept. */
+/**
+ * The content of an index object. A table from `tableAt` stays valid as long as it is in use. Read `content` once, and
+ * keep no reference to it.
+ */
 export type IndexContent = { readonly content: Buffer; tableAt(start: number, end: number): Table }
 
-/** A smaller object stays in memory, and takes no file descriptor. Each backup writes one. */
+/**
+ * An index object below this size stays in memory, and takes no file descriptor. Each backup writes such a small
+ * object.
+ */
 const FILE_BYTES_MIN = 256 * 1024
-/** Read at once: the table of a usual pack. */
+/** The size of one read from a cached file, which covers the table of a typical pack. */
 const WINDOW_BYTES = 4_096
-/** Guests need the disk more. */
+/** Nothing is cached if the disk has less free space than this, because guests need the space more. */
 const FREE_BYTES_MIN = 2 * 1024 ** 3
-/** The copies for a place that was not used for this long are deleted. */
+/** The cache of a repository is deleted when it has not been used for this long. */
 const UNUSED_MS = 30 * 86_400_000
 
 export class IndexFiles {
   readonly #folder: string
 
-  /** @param folder Its neighbours are those of other places. */
+  /** @param folder The cache folder of this repository. Its sibling folders are the caches of other repositories. */
   constructor(folder: string) {
     this.#folder = folder
   }
 
-  /** Deletes all other copies. */
+  /**
+   * Deletes the cached objects that are not in `names`, and the caches of repositories that have been unused for
+   * `UNUSED_MS`.
+   */
   async keepOnly(names: readonly string[]): Promise<void> {
     const kept = new Set(names.map((name) => basename(name)))
     await mkdir(this.#folder, { recursive: true, mode: 0o700 })
@@ -43,7 +53,10 @@ export class IndexFiles {
     }
   }
 
-  /** @param download Undefined if the object is gone or damaged. */
+  /**
+   * Returns an index object from the cache, or downloads and caches it. @param download Returns `undefined` if the
+   * object is gone or damaged.
+   */
   async read(name: string, download: () => Promise<Buffer | undefined>): Promise<IndexContent | undefined> {
     const path = join(this.#folder, basename(name))
     const copy = await readFile(path).catch(() => Buffer.alloc(0))
@@ -91,7 +104,10 @@ class FileTable implements Table {
   }
 }
 
-/** Jobs may go on with an index after a sweep has replaced its objects, so a file is closed when the last of its tables is collected. */
+/**
+ * Closes a file when the last of its tables is garbage-collected. It cannot be closed earlier, because jobs may keep
+ * using an index after a sweep has replaced its objects.
+ */
 const descriptors = new FinalizationRegistry<number>(closeSync)
 
 class OpenFile {

@@ -1,4 +1,7 @@
-/** Reads the images of a backup into this peer's store. Chunks that are here already are not read, so a second attempt resumes. */
+/**
+ * Reads the images of a backup into this peer's store. Chunks that the store already has are not read, so a second
+ * attempt resumes.
+ */
 import { chunkLength, sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
 import { GodwitError } from '../../protocols/errors.ts'

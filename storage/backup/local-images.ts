@@ -1,4 +1,4 @@
-/** The images of this peer, as the process of a place (place-process.ts) reads and writes them. Each call is one message. */
+/** Lets a repository's child process (place-process.ts) read and write this peer's images. Each call is one message. */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { toPromise } from '../images/answer-promise.ts'
@@ -8,26 +8,32 @@ import { dataBytesOf, groupOf, isZeroGroup, type Manifest } from '../images/mani
 import type { DiskSize } from '../images/merkle.ts'
 import type { Stores } from './backups.ts'
 
-/** All throw GodwitError. */
+/** The operations on this peer's images. All of them throw GodwitError on failure. */
 export type LocalImages = {
   sizeOf(image: ImageId): Promise<DiskSize & { readonly dataBytes: number }>
-  /** The hashes of a group's chunks; undefined for a whole group of zeros. */
+  /** Returns the chunk hashes in one group of the image's manifest, or `undefined` if the whole group is zeros. */
   group(image: ImageId, number: number): Promise<Buffer | undefined>
   read(id: ChunkId): Promise<Uint8Array>
-  /** As of the chunk store. */
+  /** Returns the stored patch for each pair of chunks, as `ChunkStore.patches` does. */
   patches(pairs: readonly (readonly [ChunkId, ChunkId])[]): Promise<(StoredPatch | undefined)[]>
   has(ids: readonly ChunkId[]): Promise<boolean[]>
   write(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<void>
-  /** Starts a manifest, and returns its number. Until it is finished or dropped, no chunk that is looked up or written is collected. */
+  /**
+   * Starts a draft manifest, and returns its number. Until the draft is finished or dropped, no chunk that is looked up
+   * or written is garbage-collected.
+   */
   begin(size: DiskSize, image: ImageId): Promise<number>
   set(draft: number, index: number, hashes: Uint8Array): Promise<void>
-  /** Done when the manifest and its chunks are synced. */
+  /** Stores the draft as a manifest, and resolves once the manifest and its chunks are synced. */
   finish(draft: number): Promise<void>
-  /** Does nothing after `finish` has stored the manifest. */
+  /** Discards a draft. It does nothing after `finish` has stored the manifest. */
   drop(draft: number): Promise<void>
 }
 
-/** @param ended Drops all drafts: the process that has begun them is gone. */
+/**
+ * Implements `LocalImages` on this peer's stores. @param ended Signals that the child process has exited, which drops
+ * all its drafts.
+ */
 export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal): LocalImages {
   const drafts = new Map<number, { readonly draft: ManifestDraft; readonly hold: Hold }>()
   let last = 0

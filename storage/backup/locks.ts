@@ -1,33 +1,38 @@
 /**
- * Keeps a sweep (sweep.ts) and the backups that are being written apart, also between hosts. Each writes a lock object, then lists all.
- * Of two that begin together, at least one sees the other: a sweep gives way, and a backup waits.
+ * Keeps a sweep (sweep.ts) from running while backups are being written, even by other hosts. Each writes a lock
+ * object, then lists all locks. If two begin together, at least one sees the other's lock: a sweep then gives up, and a
+ * backup waits.
  *
- * The lock of a host that has died is deleted by the next one, by the clock of the place. Its owner may only have been slow, so it looks
- * for its lock *after* it has written its record: if the lock is still there, every later sweep sees that record.
+ * The next host that takes a lock deletes the stale lock of a dead host, judging its age by the repository's clock. The
+ * lock's owner may only have been slow, so it checks its lock *after* it has written its backup's record. If the lock
+ * is still there, every later sweep sees that record.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isFolder, type Listed, type Objects, unusable } from './objects.ts'
 import { randomName } from './repository.ts'
 
 export type Lock = {
-  /** @throws GodwitError if another host has taken it for dead. */
+  /** Checks that the lock still exists. @throws GodwitError if another host has deleted the lock as stale. */
   confirm(): Promise<void>
   release(): Promise<void>
 }
 
-/** `peer` stays the same through restarts, and `run` does not. Both are letters and digits. */
+/** The owner of a lock. `peer` stays the same across restarts, and `run` changes. Both consist of letters and digits. */
 export type Owner = { readonly peer: string; readonly run: string }
 
 const RENEW_MS = 60_000
-/** Without a renewal. Longer than the deadline of any request to a bucket but that of a whole pack. */
+/**
+ * A lock is stale after this long without a renewal. This exceeds the timeout of any request to a bucket, except the
+ * upload of a whole pack.
+ */
 export const STALE_MS = 10 * 60_000
 const LOOK_MS = 1_000
-/** A sweep copies up to a sixth of a repository. */
+/** The longest time that a backup waits for a sweep, which may copy up to a sixth of the repository. */
 const WAIT_MS = 6 * 3_600_000
 
 const LOCK = /^locks\/(write|sweep)-(\w+)-(\w+)-[0-9a-f]{32}$/
 
-/** Waits until no sweep runs. */
+/** Takes a lock for writing a backup, and waits until no sweep runs. */
 export async function lockToWrite(
   objects: Objects,
   owner: Owner,
@@ -48,7 +53,7 @@ export async function lockToWrite(
   }
 }
 
-/** Undefined while a backup is written, or another sweep runs. */
+/** Takes the exclusive lock for a sweep. Returns `undefined` while a backup is being written, or another sweep runs. */
 export async function lockToSweep(objects: Objects, owner: Owner): Promise<Lock | undefined> {
   const lock = await take(objects, 'sweep', owner)
   let isAlone = false
@@ -67,7 +72,8 @@ async function take(
 ): Promise<Lock & { others(): Promise<string[]> }> {
   const write = async (): Promise<string> => {
     const name = `locks/${kind}-${peer}-${run}-${randomName()}`
-    // An empty file needs no block, so a full disk can be swept. Not every bucket takes an empty object.
+    // In a folder the lock is an empty file, which needs no disk block, so a full disk can be swept. In a bucket it has
+    // one byte, because some servers reject empty objects.
     await objects.put(name, Buffer.from(isFolder(objects.place) ? '' : '\n'))
     return name
   }
@@ -88,7 +94,7 @@ async function take(
     return { mine, rest: all.filter((each) => each !== mine) }
   }
 
-  /** Under a new name: writing the old one again would hide that it was deleted. */
+  /** Renews the lock under a new name. Rewriting the old name would hide that another host had deleted the lock. */
   async function renew(): Promise<void> {
     const next = await write()
     let unused = next
@@ -107,7 +113,8 @@ async function take(
       return (itsPeer === peer && itsRun !== run) || Math.abs(mine.changedMs - changedMs) > STALE_MS
     })
     for (const { name } of dead) await objects.remove(name)
-    // An owner that has seen its old lock until now has written the next one before.
+    // The locks are listed again after a deletion. An owner that renewed its lock just in time wrote the new lock
+    // before it checked the old one, so the second listing shows it.
     const live = dead.length === 0 ? rest : (await listed()).rest
     return live.map(({ name }) => LOCK.exec(name)?.[1] ?? '')
   }

@@ -1,33 +1,45 @@
-/** Port: the named objects of one place. A repository needs no more than this of a folder (folder.ts) or a bucket (bucket.ts). */
+/**
+ * Port: the storage of one repository's named objects. This is all that a repository needs of a folder (folder.ts) or a
+ * bucket (bucket.ts).
+ */
 import { GodwitError } from '../../protocols/errors.ts'
 
-/** `changedMs`: by the clock of the place. */
+/** An object in a listing. `changedMs` is its modification time, by the storage's own clock. */
 export type Listed = { readonly name: string; readonly bytes: number; readonly changedMs: number }
 export type Range = { readonly start: number; readonly length: number }
 
-/** What one call has done, every later call sees, also from another host. All throw GodwitError. */
+/**
+ * A strongly consistent object store: every later call, even from another host, sees the effect of a call. All methods
+ * throw GodwitError on failure.
+ */
 export type Objects = {
-  /** As operators write it. */
+  /** The repository's location as operators write it. */
   readonly place: string
-  /** The object appears whole or not at all, and then survives a power cut. */
+  /** Writes an object atomically. Once written, the object survives a power cut. */
   put(name: string, content: Uint8Array): Promise<void>
   /** Writes the first object of a repository, unless another host has just done so. */
   create(name: string, content: Uint8Array): Promise<void>
-  /** Undefined if there is none. Fewer bytes than the range has if the object ends early. */
+  /**
+   * Returns an object or a range of it, or `undefined` if the object does not exist. The result is shorter than the
+   * range if the object ends early.
+   */
   get(name: string, range?: Range): Promise<Buffer | undefined>
-  /** All objects below a folder such as `packs/`. With `mustExist`, a place that has real folders throws if this one is missing. */
+  /**
+   * Lists all objects below a folder such as `packs/`. With `mustExist`, storage that has real folders throws if the
+   * folder is missing.
+   */
   list(folder: string, mustExist?: boolean): Promise<Listed[]>
-  /** Also done if there is none. */
+  /** Deletes an object. It also succeeds if the object does not exist. */
   remove(name: string): Promise<void>
-  /** For a place that may answer reads while writes hang: a tiny write that changes nothing. */
+  /** Makes a tiny write that changes nothing, to check storage that may answer reads while writes hang. */
   probe?(): Promise<unknown>
-  /** Whether a `remove` has left an old version, which still takes room. */
+  /** Returns whether a `remove` has left an old version of an object, which still takes up space. */
   keepsVersions?(): boolean
 }
 
 export const isFolder = (place: string): boolean => place.startsWith('/')
 
-/** The same objects; `count` gets the size of each that is read or written. */
+/** Wraps `objects` so that `count` receives the size of each object that is read or written. */
 export const counting = (objects: Objects, count: (bytes: number) => void): Objects => ({
   ...objects,
   put: (name, content) => objects.put(name, content).then(() => count(content.length)),
@@ -38,10 +50,10 @@ export const counting = (objects: Objects, count: (bytes: number) => void): Obje
   },
 })
 
-/** The object that makes a place a repository. */
+/** The name of the object that marks a folder or a bucket's path as a repository. */
 export const MARKER = 'godwit-backup.json'
 
-/** For objects that are read whole. An index, the largest, takes 10 MiB. */
+/** The size limit for objects that are read whole. The largest of them, an index, takes 10 MiB. */
 export const OBJECT_BYTES_MAX = 64 * 1024 ** 2
 
 export const DISK_IS_FULL = 'its disk is full'
@@ -59,7 +71,7 @@ export function ifDamaged(error: unknown): undefined {
   if (!isDamage(error)) throw error
 }
 
-/** Hides the round trips to a bucket. */
+/** The number of concurrent operations, which hides the round trips to a bucket. */
 const AT_ONCE = 8
 
 export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {

@@ -1,8 +1,10 @@
 /**
- * Finds the blobs of a repository. Index objects repeat the tables of many packs to save requests, and nothing depends on them: a pack that
- * no index has is read itself, and one that is gone counts as gone.
+ * Finds the blobs of a repository. Index objects repeat the tables of many packs, only to save requests. If no index
+ * object covers a pack, its table is read from the pack itself. A pack that is gone counts as gone, even if an index
+ * object lists it.
  *
- * Invariant: each reading lists the packs again. It builds on the last one only if packs and index objects were added, and nothing else.
+ * Invariant: each read of the index lists the packs again. It builds on the previous read only if the sole change is
+ * that packs and index objects were added.
  */
 import { type Blobs, BlobTable, type Pack } from './blob-table.ts'
 import { type IndexFiles, inMemory } from './index-files.ts'
@@ -12,7 +14,7 @@ import type { Repository } from './repository.ts'
 
 export type Index = {
   readonly blobs: Blobs
-  /** The rows from this one on need a suspect pack. */
+  /** The number of rows that depend on no damaged pack. All later rows need a pack that is marked as suspect. */
   readonly soundRows: number
   readonly packs: readonly Pack[]
   /** The size of each index object, by its name. */
@@ -22,13 +24,13 @@ export type Index = {
 const PACK = /^packs\/[0-9a-f]{2}\/([0-9a-f]{32})$/
 const INDEX = /^index\/[0-9a-f]{32}$/
 
-/** Larger index objects are read one at a time: each is in memory twice. */
+/** Index objects above this size are read one at a time, because each is in memory twice while it is read. */
 const LARGE_BYTES = 1024 ** 2
 
 export const readIndex = (repository: Repository): Promise<Index> =>
   (repository.indexCache ?? new IndexCache()).read(repository)
 
-/** The jobs on one place share its index. */
+/** Caches the index of one repository, so that all jobs on the repository share it. */
 export class IndexCache {
   readonly #files: IndexFiles | undefined
   #last: { readonly table: BlobTable; readonly objects: Index['objects'] } | undefined
@@ -42,7 +44,7 @@ export class IndexCache {
     return this.#inTurn(() => this.#read(repository))
   }
 
-  /** The next reading sees the place as a host without copies does. */
+  /** Empties the cache, so that the next read sees the repository as a host without a cache would. */
   clear(): Promise<void> {
     return this.#inTurn(async () => {
       this.#last = undefined
@@ -67,7 +69,7 @@ export class IndexCache {
       this.#last?.table.packs.every(isKept) &&
       this.#last.objects.keys().every((name) => objects.has(name))
     const last = hasOnlyGrown ? this.#last : undefined
-    // A reading that fails has half changed it.
+    // The cached table is forgotten until this read succeeds, because a failed read leaves it half updated.
     this.#last = undefined
     const table = last?.table ?? new BlobTable()
     for (const pack of table.packs) packs.set(pack.id, pack)
@@ -93,7 +95,7 @@ export class IndexCache {
     return { blobs: add(true), soundRows, packs: [...table.packs], objects }
   }
 
-  /** Gives the packs their tables. */
+  /** Reads one index object, and attaches the tables in it to the matching `packs`. */
   async #readObject({ objects, sealer }: Repository, name: string, packs: Map<string, Pack>): Promise<void> {
     const download = async (): Promise<Buffer | undefined> => {
       const sealed = await objects.get(name).catch(ifDamaged)

@@ -1,4 +1,7 @@
-/** Blobs in packs: reading and writing them. Each pack begins with the table of its blobs. pack-index.ts finds them. */
+/**
+ * Reads and writes blobs in packs. Each pack begins with the table of its blobs. pack-index.ts finds the pack that
+ * holds a blob.
+ */
 import { type Blob, IS_PATCH, type Pack } from './blob-table.ts'
 import { damaged, mapAtOnce, type Range } from './objects.ts'
 import type { Index } from './pack-index.ts'
@@ -7,30 +10,33 @@ import { randomName, type Repository } from './repository.ts'
 export type Reader = {
   readonly repository: Repository
   readonly index: Index
-  /** Called with each blob that has changed. */
+  /** A callback for each blob that fails its integrity check. */
   readonly onChanged?: (blob: Blob) => void
 }
 
-/** Three are in memory while one is written. A terabyte makes 131,072 objects. */
+/** The target size of a pack. Three packs are in memory while one is written, and a terabyte makes 131,072 objects. */
 const PACK_BYTES = 8 * 1024 ** 2
-/** Chunks that are nearly all zeros take 50 bytes. */
+/** The most blobs in a pack. The limit is needed because a chunk that is nearly all zeros takes only 50 bytes. */
 const PACK_BLOBS = 8_192
 export const INDEX_BYTES = 8 * 1024 ** 2
 export const ID_BYTES = 16
-/** Reading this much that is not wanted is cheaper than another request. */
+/**
+ * The largest gap between blobs that one request spans. Reading this many unwanted bytes is cheaper than another
+ * request.
+ */
 const GAP_BYTES = 256 * 1024
 
 export const packName = (id: string): string => `packs/${id.slice(0, 2)}/${id}`
 export const suspectName = (id: string): string => `damaged/${id}`
 
-/** Undefined for a whole blob. */
+/** Returns the id of a patch's base, or `undefined` if the blob is not a patch. */
 export const baseIdOf = ({ blobs }: Index, { base }: Blob): Buffer | undefined =>
   base === undefined ? undefined : blobs.at(base).id
 
 const labelOf = (id: Buffer, base: Buffer | undefined): string =>
   id.toString('hex') + (base?.toString('hex') ?? '')
 
-/** @returns the bytes that it has written. */
+/** Writes index objects with the tables of `packs`, and returns the number of bytes written. */
 export async function writeIndex(
   { objects, sealer }: Repository,
   packs: readonly Pick<Pack, 'id' | 'table'>[],
@@ -49,10 +55,10 @@ export async function writeIndex(
   return written
 }
 
-/** `frame`: undefined if the blob has changed. */
+/** A blob with its content. `frame` is `undefined` if the blob is damaged or missing. */
 type Read = { readonly blob: Blob; readonly frame: Buffer | undefined }
 
-/** Reads blobs in the order of their places, neighbours with one request. */
+/** Reads blobs in the order of pack and offset. Neighbouring blobs are read with one request. */
 export async function* readBlobs(
   { objects, sealer }: Repository,
   index: Index,
@@ -81,7 +87,7 @@ export async function* readBlobs(
   }
 }
 
-/** Fills packs, and writes one while the next fills. Each is read back and compared. */
+/** Collects blobs into packs, and writes one pack while the next fills. Each written pack is read back and compared. */
 export class Packer {
   readonly written: Pack[] = []
   readonly #repository: Repository
@@ -94,7 +100,7 @@ export class Packer {
     this.#repository = repository
   }
 
-  /** @param base The id of the chunk against which `frame` is a patch. */
+  /** Adds a blob to the current pack. @param base The id of the chunk against which `frame` is a patch. */
   async add(id: Buffer, frame: Uint8Array, base?: Buffer): Promise<void> {
     const sealed = this.#repository.sealer.seal(labelOf(id, base), frame)
     this.#entries.push(
@@ -110,7 +116,10 @@ export class Packer {
     await this.#writing
   }
 
-  /** After a failure: nothing may be written once the lock is released. */
+  /**
+   * Waits for the write in progress, and ignores its error. Call it after a failure, because nothing may be written
+   * once the lock is released.
+   */
   settled(): Promise<void> {
     return this.#writing.catch(() => {})
   }

@@ -1,5 +1,6 @@
 /**
- * Decides how a new chunk is stored: as a patch against the chunk that the VM's last backup has at its place, or whole.
+ * Decides how a new chunk is stored: as a patch against the chunk that the VM's last backup has at the same offset, or
+ * whole.
  *
  * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
  */
@@ -14,20 +15,23 @@ import type { Reader } from './packs.ts'
 import type { StoredImage } from './repository.ts'
 import { GROUP_PARTS, readNode } from './trees.ts'
 
-/** Patches in one chain. Each may cost a restore a request. */
+/** The most patches in one chain. Each patch may cost a restore one more request. */
 export const DEPTH_MAX = 16
-/** A smaller frame is not worth reading a base. */
+/** A frame below this size is stored whole, because a patch would save too little to justify reading its base. */
 const FRAME_BYTES_MIN = 4_096
 
-/** `base`: a row of the index. */
+/** A chunk that the repository lacks. `base` is the index row of the chunk against which it may be patched. */
 type NewChunk = { readonly id: Buffer; readonly base: number | undefined }
-/** With `base`, the frame is a patch against the chunk with that id. */
+/** A blob to be written. If `base` is set, the frame is a patch against the chunk with that id. */
 export type NewBlob = { readonly id: Buffer; readonly frame: Uint8Array; readonly base?: Buffer }
 
-/** The row against which the chunk at a place of a part may be patched. */
+/** Returns the index row against which the chunk at position `at` of a manifest part may be patched. */
 export type BaseAt = (at: number) => number | undefined
 
-/** The bases for each part of the image that follows `earlier`. Damage only means that there is none. */
+/**
+ * Returns a function that finds, for each part of a new image, the patch bases in the previous image `earlier`. Where
+ * `earlier` is damaged, chunks simply get no base.
+ */
 export function basesIn(reader: Reader, earlier: StoredImage | undefined): (part: number) => Promise<BaseAt> {
   const { index } = reader
   const read = async (id: Buffer | undefined): Promise<Buffer | undefined> =>
@@ -52,7 +56,7 @@ function idAt(node: Buffer | undefined, place: number): Buffer | undefined {
   return node.subarray(at, at + HASH_BYTES)
 }
 
-/** Takes the patches that this peer's store has, and makes the other blobs. */
+/** Returns a blob for each chunk. It reuses the patches that this peer's store already has, and makes the other blobs. */
 export async function blobsFor(
   reader: Reader,
   local: LocalImages,
@@ -80,13 +84,16 @@ export async function blobsFor(
   return chunks.map(({ id }) => ready.get(id) ?? (made.shift() as NewBlob))
 }
 
-/** The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep. */
+/**
+ * Returns whether a patch is worth storing. All patches of a chain together must stay smaller than the whole chunk,
+ * which bounds what a restore reads and a prune has to keep.
+ */
 function pays({ index }: Reader, row: number, patch: Uint8Array, wholeBytes: number): boolean {
   const [, ...earlier] = linksOf(index, row)
   return earlier.reduce((sum, { length }) => sum + length, patch.length) < wholeBytes
 }
 
-/** Reads chunks from this peer's store, and makes a patch of each for which that pays. */
+/** Reads chunks from this peer's store, and turns each into a patch if the patch is worth storing. */
 async function makeBlobs(
   reader: Reader,
   local: LocalImages,
@@ -113,7 +120,7 @@ async function makeBlobs(
   return blobs
 }
 
-/** From this peer's store if it still has them, which saves a download. Without those that are damaged. */
+/** Reads the base chunks of `rows`, and leaves out damaged bases. It prefers this peer's store, which saves a download. */
 async function readBases(
   reader: Reader,
   local: LocalImages,

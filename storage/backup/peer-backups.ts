@@ -1,13 +1,15 @@
 /**
- * The port of backups.ts on real folders and buckets. Each place that is in use has a process of its own (place-process.ts). So neither
- * the size of a repository nor a mount that hangs takes anything from the peer, or from the work on another place.
+ * Implements the port of backups.ts on real folders and buckets. Each *place* (the location of a repository) that is in
+ * use has a process of its own (place-process.ts). So neither the size of a repository nor a mount that hangs affects
+ * the peer, or the work on another place.
  *
  *   none ──a call──▶ working ◀──▶ silent ──a job is cancelled, or GIVE_UP_MS──▶ killed ──it exits──▶ none
  *                       └──IDLE_MS without a call, or another place needs a process──▶ none
  *
- * While a place is silent its jobs wait, and all other calls fail at once.
+ * While a place is silent (it does not answer), its jobs wait, and all other calls fail at once.
  *
- * Invariant: a place has one process at a time. The next one deletes the locks of the last, which must not write any more by then.
+ * Invariant: a place has one process at a time. A new process deletes the locks of the previous process, which must
+ * have stopped writing by then.
  */
 import { hash, randomBytes } from 'node:crypto'
 import { join } from 'node:path'
@@ -24,21 +26,32 @@ import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
 import type { PlaceTerms } from './place-work.ts'
 
-/** The backups of a schedule follow each other, and share the index in memory. */
+/** How long an idle process is kept, so that the consecutive backups of a schedule share the index in its memory. */
 const IDLE_MS = 30_000
-/** By then other hosts take its locks for dead (locks.ts). */
+/**
+ * A process is killed when its repository has not answered for this long. By then other hosts regard its locks as stale
+ * (locks.ts).
+ */
 const GIVE_UP_MS = 10 * 60_000
-/** For the jobs of a peer that stops to release their locks. */
+/** The time that jobs get to release their locks when the peer stops. */
 const CLOSE_MS = 5_000
 /**
- * How often within PLACE_SILENT_MS the peer checks the state of a place's process. A process that is stopped or blocked in the kernel at
- * every check cannot report anything, so its place counts as silent.
+ * How often within PLACE_SILENT_MS the peer checks the state of a repository's process. A process that is stopped or
+ * blocked in the kernel at every check cannot report anything, so its repository counts as not answering.
  */
 const LOOKS = 6
-/** Threads for files. With Node's four, slow writes would hold up the probe of silence.ts. */
+/**
+ * The size of the process's libuv thread pool. With Node's default of four, slow writes would delay the probe of
+ * silence.ts.
+ */
 const FILE_THREADS = '48'
 
-/** @param folder Gets `backup-places` for keys and credentials, and `backup-cache`. @param peer The id of this peer. */
+/**
+ * Returns the real `Backups` port.
+ *
+ * @param folder The parent of the folders `backup-places`, for keys and credentials, and `backup-cache`. @param peer
+ * The id of this peer.
+ */
 export function openBackups(
   folder: string,
   peer: string,
@@ -62,7 +75,8 @@ export function openBackups(
     }
     const started = new PlaceProcess(terms, stores, shaper, (isClean) => {
       processes.delete(place)
-      // Only then: two places may be one repository, and each would take the other's locks for dead.
+      // The run id in lock names changes only after an unclean exit. Two locations may be the same repository, and
+      // processes with different run ids would delete each other's locks as stale.
       if (!isClean) run = newRun()
     })
     processes.set(place, started)
@@ -98,7 +112,7 @@ export function openBackups(
 }
 
 type Figures = Parameters<Task['progress']>[0]
-/** `phase`: the last that the task has reported. */
+/** A call in progress. `phase` is the last phase that its task has reported. */
 type OpenCall = { readonly task: Task | undefined; readonly fail: (error: Error) => void; phase: string }
 
 class PlaceProcess {
@@ -107,7 +121,7 @@ class PlaceProcess {
   readonly #child: Child
   readonly #open = new Map<number, OpenCall>()
   readonly #killed = Promise.withResolvers<void>()
-  /** Whether the process has reported that its place does not answer. */
+  /** Whether the process has reported that its repository does not answer. */
   #isPlaceSilent = false
   /** How many checks in a row have found the process stopped or blocked. */
   #heldLooks = 0
@@ -172,7 +186,10 @@ class PlaceProcess {
     }
   }
 
-  /** The exit of a process that takes no more calls, unless it hangs. */
+  /**
+   * A promise for the exit of a process that is shutting down. It is `undefined` if the process still takes calls, or
+   * hangs.
+   */
   get exiting(): Promise<unknown> | undefined {
     return this.#child.isEnding && !this.isSilent ? this.#child.exited : undefined
   }

@@ -1,4 +1,7 @@
-/** The process that does all work on one place of backups (peer-backups.ts). Its argument is its terms, as JSON. */
+/**
+ * The child process that does all work on one backup repository (peer-backups.ts). Its argument is its options
+ * (`PlaceTerms`) as JSON.
+ */
 import { constants, getPriority, setPriority } from 'node:os'
 import { GodwitError } from '../../protocols/errors.ts'
 import { exit } from '../../protocols/exit.ts'
@@ -38,7 +41,7 @@ const local = new Proxy({} as LocalImages, {
 })
 const silence = new SilenceWatch((isSilent) => tell('silence', isSilent), terms.silentMs)
 const work = placeWork(terms, local, silence, { signal: closing.signal, limiters: rateLimiters(calls) })
-// The peer and its guests come first.
+// Backups run at a lower CPU priority than the peer and its guests.
 setPriority(Math.max(getPriority(), constants.priority.PRIORITY_BELOW_NORMAL))
 
 async function run({ args, id, method }: Work): Promise<unknown> {

@@ -1,4 +1,7 @@
-/** The operations of backups.ts on one real folder or bucket. They run in the process of that place (place-process.ts). */
+/**
+ * Implements the operations of backups.ts on one real folder or bucket. They run in that repository's child process
+ * (place-process.ts).
+ */
 import type { Backup, Named, Opening, Order, Task } from './backups.ts'
 import type { Link } from './bucket-client.ts'
 import { IndexFiles } from './index-files.ts'
@@ -18,20 +21,23 @@ import { verify } from './verify.ts'
 
 export type PlaceTerms = {
   readonly place: string
-  /** For its keys and credentials. */
+  /** The path of the file with the repository's keys and credentials. */
   readonly file: string
-  /** For the copies of its index. */
+  /** The folder in which the repository's index objects are cached. */
   readonly cacheFolder: string
   readonly owner: Owner
   readonly silentMs: number
 }
 
-/** Of a read during which sweeps move what it needs. */
+/** The most attempts at a read that fails because concurrent sweeps move the blobs that it needs. */
 const ATTEMPTS = 3
 
 export type PlaceWork = ReturnType<typeof placeWork>
 
-/** @param link Its signal aborts requests. The signal of a task does not, so that its lock is still released. */
+/**
+ * Returns the operations on one repository. The signal in `link` aborts requests. The signal of a task does not, so
+ * that a cancelled task can still release its lock.
+ */
 export function placeWork(terms: PlaceTerms, local: LocalImages, silence: SilenceWatch, link: Link) {
   const { owner } = terms
   const place = new Place(terms.place, terms.file, silence, link)
@@ -55,11 +61,13 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
       unlocked(await connect(task), (reader) => load(reader, local, backup, task)),
     async verify(task: Task, backups: readonly Backup[]) {
       const repository = await connect(task)
-      // The host that restores after a disaster has no copy of the index.
+      // Verification starts with an empty cache, because the host that restores after a disaster has no cached index
+      // either.
       await indexCache.clear().catch(() => {})
       const check = (reader: Reader) => verify(reader, backups, task)
       const { bytes, faults } = await unlocked(repository, check, (found) => found.faults.length > 0)
-      // Another host may have pruned it meanwhile.
+      // A fault counts only if the backup's record still exists, because another host may have pruned the backup
+      // meanwhile.
       const records = await mapAtOnce(faults, ({ backup }) => repository.objects.get(nameOf(backup)))
       return { bytes, faults: faults.filter((_, each) => records[each] !== undefined) }
     },
@@ -78,7 +86,10 @@ export function placeWork(terms: PlaceTerms, local: LocalImages, silence: Silenc
   }
 }
 
-/** Readers take no lock, so that a disk that is mounted read-only will do. A fault counts only if no pack was deleted meanwhile. */
+/**
+ * Runs `read` without a lock, so that a disk that is mounted read-only can be read. If `read` finds damage and a pack
+ * was deleted meanwhile, it is retried with a fresh index.
+ */
 async function unlocked<T>(
   repository: Repository,
   read: (reader: Reader) => Promise<T>,

@@ -1,8 +1,8 @@
 /**
- * What this peer knows of one place of its backups: its keys and credentials, in a file that only its user can read.
+ * Keeps the keys and credentials of one backup repository, in a file that only the peer's user can read.
  *
- * Invariants: a key is on disk before anything is encrypted with it, and is never deleted. A repository is made only for an operator's
- * command, and where this peer has seen one before only with `isNew`.
+ * Invariants: a key is on disk before anything is encrypted with it, and is never deleted. A repository is made only
+ * for an operator's command. Where this peer has seen a repository before, that also takes `isNew`.
  */
 import { mkdir, readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -18,12 +18,12 @@ import type { SilenceWatch } from './silence.ts'
 
 type Known = {
   readonly place: string
-  /** Several where disks take turns at one mount point. The newest first. */
+  /** The encryption keys, newest first. There are several if disks are rotated at one mount point. */
   readonly keys: readonly string[]
   readonly login?: Login | undefined
-  /** An operator has allowed plain backups there. */
+  /** Whether an operator has allowed unencrypted backups at this location. */
   readonly plain: boolean
-  /** It has had a repository. */
+  /** Whether this peer has ever opened a repository at this location. */
   readonly isUsed: boolean
 }
 
@@ -41,7 +41,10 @@ export class Place {
     this.#link = link
   }
 
-  /** One at a time, because each may rewrite the file. */
+  /**
+   * Opens or creates the repository. Calls run one at a time, because each may rewrite the file of keys and
+   * credentials.
+   */
   open(opening: Opening): Promise<Opened> {
     const opened = this.#last.then(() => this.#open(opening))
     this.#last = opened.catch(() => {})
@@ -108,7 +111,7 @@ export class Place {
       return JSON.parse(await readFile(path, 'utf8')) as Known
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      // The message of JSON.parse would quote the secrets.
+      // A syntax error is replaced, because the message of JSON.parse would quote the secrets.
       throw error instanceof SyntaxError
         ? new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it is not JSON' })
         : error
@@ -120,7 +123,7 @@ export class Place {
     await writeWhole(this.#file, (file) => file.writeFile(JSON.stringify(known)), 0o600)
   }
 
-  /** The client of S3 is loaded only for a bucket. */
+  /** Returns the storage of the repository's objects. The S3 client is imported only for a bucket. */
   async #objects({ login, place }: Known): Promise<Objects> {
     if (!place.startsWith('s3://')) return this.#silence.watch(folderObjects(place))
     const { bucketObjects } = await import('./bucket.ts')
@@ -138,8 +141,9 @@ const isSameServer = ({ login }: Known, { endpoint = login?.endpoint }: Login): 
   endpoint === login?.endpoint
 
 /**
- * The key to open it with; any other makes `openRepository` say why not. Someone who can write to the place can replace the marker, so a
- * plain one is accepted only if an operator has said so, or only reads and has no key.
+ * Returns the key with which to open the repository, or a key that makes `openRepository` report why it cannot be used.
+ * Anyone who can write to the repository can replace its marker. So an unencrypted repository is accepted only if an
+ * operator has allowed that, or only reads and has no key.
  */
 function keyFor(
   { fingerprint }: { fingerprint?: string },

@@ -1,4 +1,7 @@
-/** A repository of backups: its marker, and the record of each backup. docs/reference/backup-format.md has the format. */
+/**
+ * Reads and writes a backup repository's marker, and the record of each backup. docs/reference/backup-format.md has the
+ * format.
+ */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -42,40 +45,46 @@ const storedImage = record({
   image: imageId,
   bytes: count,
   chunkBytes: count,
-  /** Ids of blobs, each of which names up to 256 parts. */
+  /** The ids of the blobs for the groups of the image's manifest. Each such blob lists up to 256 parts. */
   groups: list(matching(/^[0-9a-f]{64}$/, 'the id of a blob'), 65_536),
 })
 export type StoredImage = Of<typeof storedImage>
 
 export const backup = record({
   point,
-  /** The site of the VM when it was written. Older peers neither write nor read it. */
+  /** The VM's site at the time of the backup. Peers of older releases neither write nor read this field. */
   site: optional(siteName),
   images: list(storedImage, 256),
-  /** By the clock of the peer that wrote it. */
+  /** The time at which the backup was stored, by the clock of the peer that wrote it. */
   storedMs: count,
-  /** What it has added to the repository. */
+  /** The number of bytes that this backup added to the repository. */
   addedBytes: count,
-  /** Of one that a schedule has made: for how long the schedule had run by then, and its lifetime by that count. */
+  /**
+   * The retention of a scheduled backup. `runMs` is how long the schedule had run when it made the backup, and `keepMs`
+   * is the backup's lifetime, counted in the schedule's running time.
+   */
   schedule: optional(record({ runMs: count, keepMs: count })),
 })
 export type Backup = Of<typeof backup>
 
-/** `why`: empty if it has passed. */
+/** The result of a restore drill. `why` is the reason for its failure, or empty if it passed. */
 export const drill = record({ point: text(26), atMs: count, why: text(1_000, 0) })
 export type Drill = Of<typeof drill>
 
-/** Of a record once it is unpacked. A spec and the groups of the largest disks take less. */
+/** The size limit of a decompressed record. A spec and the groups of the largest disks take less. */
 const RECORD_BYTES_MAX = 16 * 1024 ** 2
 export const RECORD = /^points\/[0-9a-z]{8}-[0-9A-Z]{26}\/[0-9A-Z]{26}$/
 
 export const randomName = (): string => randomBytes(16).toString('hex')
 
-/** Enough of a backup to name its record. */
+/** The fields of a backup from which the name of its record is made. */
 export type Named = { readonly point: { readonly id: string; readonly vm: string } }
 export const nameOf = ({ point: { id, vm } }: Named): string => `points/${vm}/${id}`
 
-/** Undefined if the place has no repository. `fingerprint` is absent in a plain one. */
+/**
+ * Reads the repository's marker, or returns `undefined` if there is no repository. `fingerprint` is absent if the
+ * repository is unencrypted.
+ */
 export async function readMarker(objects: Objects): Promise<{ fingerprint?: string } | undefined> {
   const content = await objects.get(MARKER, { start: 0, length: 4_096 })
   if (content === undefined) return undefined
@@ -99,7 +108,7 @@ function parsedMarker(content: Buffer): Record<string, unknown> {
   }
 }
 
-/** @param key Undefined for a plain repository. */
+/** Creates a repository by writing its marker. Without a `key` the repository is unencrypted. */
 export async function createRepository(objects: Objects, key: string | undefined): Promise<void> {
   if ((await objects.list('points/')).some(({ name }) => RECORD.test(name)))
     throw damaged(objects.place, `it has backups, but no ${MARKER}`)
@@ -108,7 +117,10 @@ export async function createRepository(objects: Objects, key: string | undefined
   await objects.create(MARKER, Buffer.from(`${JSON.stringify(marker, undefined, 2)}\n`))
 }
 
-/** @param key Undefined for a plain repository. With a key a plain one is refused: the marker is not authenticated. */
+/**
+ * Opens a repository. `key` is `undefined` for an unencrypted repository. With a key, an unencrypted repository is
+ * refused, because the marker is not authenticated and may have been replaced.
+ */
 export async function openRepository(objects: Objects, key: string | undefined): Promise<Repository> {
   const { place } = objects
   const marker = await readMarker(objects)
@@ -129,13 +141,13 @@ export const writeBackup = (repository: Repository, made: Backup): Promise<void>
   writeRecord(repository, nameOf(made), made)
 
 export type Listing = {
-  /** In the order in which they were made. */
+  /** The backups, oldest first. */
   readonly backups: readonly Backup[]
   /** Names of records that are damaged. */
   readonly unreadable: readonly string[]
 }
 
-/** @param vm The id of a VM; all without it. */
+/** Reads the records of a VM's backups. @param vm The id of the VM. Without it, the backups of all VMs are read. */
 export async function readBackups(repository: Repository, vm?: string): Promise<Listing> {
   const listed = await repository.objects.list(vm === undefined ? 'points/' : `points/${vm}/`)
   const unreadable: string[] = []
@@ -151,7 +163,10 @@ export async function readBackups(repository: Repository, vm?: string): Promise<
   return { backups, unreadable }
 }
 
-/** The newest of a VM by the ids of its points; undefined if it has none, or that record is damaged. */
+/**
+ * Returns a VM's newest backup, judged by the ids of its recovery points. Returns `undefined` if the VM has no backup,
+ * or that record is damaged.
+ */
 export async function readLastBackup(repository: Repository, vm: string): Promise<Backup | undefined> {
   const names = (await repository.objects.list(`points/${vm}/`)).map(({ name }) => name)
   const last = names
@@ -164,7 +179,7 @@ export async function readLastBackup(repository: Repository, vm: string): Promis
 export const writeDrill = (repository: Repository, vm: string, made: Drill): Promise<void> =>
   writeRecord(repository, `drills/${vm}`, made)
 
-/** One that is damaged counts as none, so the next drill replaces it. */
+/** Returns the result of the VM's last restore drill. A damaged record counts as absent, so the next drill replaces it. */
 export const readDrill = (repository: Repository, vm: string): Promise<Drill | undefined> =>
   readRecord(repository, `drills/${vm}`, drill).catch(ifDamaged)
 

@@ -1,10 +1,11 @@
 /**
- * Writes a recovery point into a repository. Only chunks and parts of manifests that the repository lacks are read and written, and a chunk
- * of which little has changed as a patch (patches.ts).
+ * Writes a recovery point into a repository. Only chunks and parts of manifests that the repository lacks are read and
+ * written, and a chunk of which little has changed is written as a patch (patches.ts).
  *
  *   lock ─▶ packs, each read back ─▶ index ─▶ record ─▶ check that the lock has held
  *
- * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were written.
+ * Invariant: it only adds objects, and the record comes last. After a kill the next backup uses the packs that were
+ * written.
  */
 import { contentOf } from '../../protocols/points.ts'
 import { WORKERS } from '../files/workers/pack-pool.ts'
@@ -29,11 +30,14 @@ import {
 } from './repository.ts'
 import { blobIdOf, GROUP_PARTS, idsIn } from './trees.ts'
 
-/** Chunks that are read from the store together. */
+/** The number of chunks that are read from the store together. */
 const BATCH = 16
-/** Batches in progress: while the workers compare some, the next are read. */
+/**
+ * The number of batches in progress. While the workers compare some batches with their bases, the next batches are
+ * read.
+ */
 const AHEAD = WORKERS + 2
-/** Packs whose tables stay in memory until they go into an index object: those of 16 GiB. */
+/** The number of packs (16 GiB) whose tables are collected in memory before they are written to an index object. */
 const INDEX_PACKS = 2_048
 
 export async function save(
@@ -71,7 +75,10 @@ export async function save(
       addedBytes += written.reduce((sum, each) => sum + each.bytes, indexBytes)
     }
 
-    /** Whether the caller has to add the blob. */
+    /**
+     * Returns whether the caller has to add the blob: the repository has no undamaged copy, and this backup has not
+     * claimed it before.
+     */
     const claim = (id: Buffer): boolean => {
       const row = index.blobs.find(id)
       return (row === -1 || row >= index.soundRows) && added.add(id)
@@ -84,7 +91,10 @@ export async function save(
       return id
     }
 
-    /** @returns the part; undefined if it has only zeros. */
+    /**
+     * Adds the chunks of a manifest part that the repository lacks. Returns the part, or `undefined` if it has only
+     * zeros.
+     */
     const addChunks = async (
       part: Buffer,
       chunkBytes: number,
@@ -97,7 +107,7 @@ export async function save(
         task.signal.throwIfAborted()
         const chunks = missing.slice(first, first + BATCH).map(({ at, id }) => ({ id, base: baseAt?.(at) }))
         const batch = blobsFor(reader, local, chunks)
-        // Its failure is thrown when its turn comes.
+        // This prevents an unhandled rejection. The batch's error is thrown later, when `packBatches` awaits it.
         batch.catch(() => {})
         batches.push(batch)
         await packBatches(AHEAD - 1)
@@ -125,7 +135,7 @@ export async function save(
           parts.push(await addChunks(all.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
         }
         await packBatches(0)
-        // One after the other in a pack, so that one request reads them.
+        // The parts of a group are stored next to each other in a pack, so that one request reads them.
         const ids: Buffer[] = []
         for (const each of parts) ids.push(await addNode(each))
         groups.push((await addNode(Buffer.concat(ids))).toString('hex'))

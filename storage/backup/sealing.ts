@@ -1,14 +1,20 @@
-/** The key of a repository, and how it encrypts and authenticates what is stored (docs/reference/backup-format.md). */
+/**
+ * Generates and parses repository keys, and *seals* stored data: encrypts and authenticates it
+ * (docs/reference/backup-format.md).
+ */
 import { createCipheriv, createDecipheriv, createHash, hash, hkdfSync, randomBytes } from 'node:crypto'
 
 export type Sealer = {
-  /** Tells keys apart, and reveals nothing of them. Absent in a plain repository. */
+  /** An identifier of the key that reveals nothing about the key. It is absent in an unencrypted repository. */
   readonly fingerprint?: string
-  /** By which sealed bytes are longer than their content. */
+  /** The number of bytes that sealing adds to the content. */
   readonly addedBytes: number
-  /** `label`: what the content is. Sealed bytes that are moved to another label do not open. */
+  /**
+   * Seals the content and binds it to `label`, which names the content. The result cannot be opened under another
+   * label.
+   */
   seal(label: string, content: Uint8Array): Buffer
-  /** Undefined if a byte has changed. */
+  /** Verifies sealed bytes and returns their content, or `undefined` if any byte has changed. */
   open(label: string, sealed: Buffer): Buffer | undefined
 }
 
@@ -17,13 +23,16 @@ const PREFIX = 'godwit-key-'
 
 export const newKey = (): string => printKey(randomBytes(KEY_BYTES))
 
-/** In groups and with a checksum, so that it can be typed from paper. */
+/** Formats a key in groups of digits and with a checksum, so that it can be typed from paper. */
 function printKey(key: Buffer): string {
   const digits = key.toString('hex') + hash('sha256', key).slice(0, 8)
   return PREFIX + digits.replaceAll(/.{8}(?!$)/g, '$&-')
 }
 
-/** The key in a text, whatever its case, spaces and line ends. Undefined if there is none, or a digit is wrong. */
+/**
+ * Extracts a key from a text, ignoring case, spaces and line ends. Returns `undefined` if there is no key, or a digit
+ * is wrong.
+ */
 export function keyIn(text: string): string | undefined {
   const digits = /godwitkey([0-9a-f]{72})/.exec(text.toLowerCase().replaceAll(/[^0-9a-z]/g, ''))?.[1]
   const printed = digits && printKey(Buffer.from(digits.slice(0, 2 * KEY_BYTES), 'hex'))

@@ -1,6 +1,7 @@
 /**
- * Tells a place that hangs from one that is slow: while requests are open and none ends, it sends a tiny one.
- * Time is counted in ticks of a timer, so a long computation of this process or a suspend of its host is not taken for silence.
+ * Distinguishes a repository that hangs from a slow repository: while requests are open and none completes, it sends a
+ * tiny probe. Time is counted in ticks of a timer, so a long computation of this process or a suspend of its host is
+ * not taken for silence.
  */
 import { PLACE_SILENT_MS } from '../../protocols/limits.ts'
 import { MARKER, type Objects } from './objects.ts'
@@ -9,7 +10,7 @@ const TICKS = 6
 
 export class SilenceWatch {
   readonly #onChange: (isSilent: boolean) => void
-  /** One for each open request. */
+  /** The requests in progress, each with a function that probes its storage. */
   readonly #open = new Set<{ readonly probe: () => Promise<unknown> }>()
   #quietTicks = 0
   #isProbing = false
@@ -19,9 +20,9 @@ export class SilenceWatch {
     setInterval(() => this.#tick(), silentMs / TICKS).unref()
   }
 
-  /** The same objects, whose requests are watched. */
+  /** Wraps `objects` so that its requests are watched. */
   watch(objects: Objects): Objects {
-    // A refusal is an answer too.
+    // The probe ignores errors, because an error also shows that the storage answers.
     const probe = (): Promise<unknown> =>
       Promise.allSettled([objects.get(MARKER, { start: 0, length: 1 }), objects.probe?.()])
     const watched = <T>(work: Promise<T>): Promise<T> => {

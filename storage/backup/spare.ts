@@ -1,18 +1,27 @@
-/** A repository in a folder keeps a file that only takes up room. A sweep has to copy before it can delete, so on a full disk it deletes that file first. */
+/**
+ * Reserves disk space with a spare file in a repository's folder. A sweep has to copy before it can delete, so on a
+ * full disk it deletes that file first.
+ */
 import { randomBytes } from 'node:crypto'
 import { GodwitError } from '../../protocols/errors.ts'
 import { DISK_IS_FULL, isFolder, type Objects } from './objects.ts'
 
 const FOLDER = 'spare/'
 const SPARE = `${FOLDER}room`
-/** Half a pack: a sweep begins with the pack of which least is needed, and goes on in the room that this frees. */
+/**
+ * The size of the spare file. Half a pack is enough, because a sweep begins with the pack that has the least live data,
+ * and continues in the space that this frees.
+ */
 const SPARE_BYTES = 4 * 1024 ** 2
 
-/** Never fails, because the disk may have no room for it. Random bytes take their room also where a file system compresses. */
+/**
+ * Creates the spare file if it is missing. Storage errors are ignored, because the disk may be too full for the file.
+ * Its bytes are random, so that they take up space on a compressing file system too.
+ */
 export async function keepSpare(objects: Objects): Promise<void> {
   if (!isFolder(objects.place)) return
   try {
-    // A peer that was killed while it wrote has left a shorter file under another name.
+    // The exact name is checked, because a peer that was killed while writing leaves a shorter file under another name.
     const files = await objects.list(FOLDER)
     if (!files.some(({ name }) => name === SPARE)) await objects.put(SPARE, randomBytes(SPARE_BYTES))
   } catch (error) {
@@ -20,7 +29,7 @@ export async function keepSpare(objects: Objects): Promise<void> {
   }
 }
 
-/** Runs `work` once more without the spare file if the disk was full. */
+/** Runs `work`. If it fails because the disk is full, deletes the spare file and runs `work` once more. */
 export async function usingSpare<T>(objects: Objects, work: () => Promise<T>): Promise<T> {
   try {
     return await work()

@@ -1,10 +1,11 @@
 /**
  * Frees the space of blobs that no backup needs.
  *
- *   lock ─▶ mark what the records need ─▶ copy it out of packs that are much unused ─▶ new index ─▶ delete the old index and packs
+ *   lock ─▶ mark what the records need ─▶ copy it out of sparse packs ─▶ new index ─▶ delete the old index and packs
  *
- * Invariant: a pack is deleted only after all that is needed of it was written to another and read back. Nothing is deleted if a record,
- * a group or a part cannot be read, because what it needs is not known; nor if a second list has a record that was not read.
+ * Invariant: a pack is deleted only after all its needed blobs were written to another pack and read back. Nothing is
+ * deleted if a record, a group or a part cannot be read, because the blobs that it needs are then unknown; nor if a
+ * second listing shows a record that was not read.
  */
 import { PARTIAL } from '../files/system/durable.ts'
 import type { Task } from './backups.ts'
@@ -25,14 +26,23 @@ import {
 import { type Backup, nameOf, readBackups, RECORD, type Repository } from './repository.ts'
 import { changed, idsIn, readParts, rowOf } from './trees.ts'
 
-/** A pack of which less is needed is copied. So a repository is at most a fifth larger than it has to be. */
+/**
+ * A pack is compacted if less than this share of it is needed. So a repository is at most a fifth larger than it has to
+ * be.
+ */
 const NEEDED_SHARE_MIN = 5 / 6
-/** Packs that are deleted after one look at the lock. */
+/** The number of packs that are deleted after each check of the lock. */
 const DELETE_BATCH = 64
-/** What is copied before its packs are deleted. Within these bounds it is what the sweep has freed so far: the disk may have no more room. */
+/**
+ * The bounds on the bytes that are copied before their old packs are deleted. Within these bounds a sweep copies only
+ * as much as it has freed so far, because the disk may have no other free space.
+ */
 const COPY_BYTES = { min: 1024 ** 2, max: 256 * 1024 ** 2 }
 
-/** @returns the bytes that it has freed; undefined if the repository is in use. */
+/**
+ * Deletes the blobs that no backup needs. Returns the number of bytes freed, or `undefined` if the repository is in
+ * use.
+ */
 export async function sweep(repository: Repository, owner: Owner, task: Task): Promise<number | undefined> {
   const lock = await lockToSweep(repository.objects, owner)
   if (lock === undefined) return undefined
@@ -70,7 +80,7 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
       })
     }
   }
-  // First, because the disk may be full.
+  // Wholly unused packs are deleted first, because the disk may be too full for copying.
   await remove(uses.flatMap(({ pack, rows }) => (rows.length === 0 ? [pack] : [])))
   const sparse = uses.filter(
     ({ bytes, pack, rows }) => rows.length > 0 && !pack.isSuspect && bytes < NEEDED_SHARE_MIN * pack.bytes,
@@ -97,7 +107,10 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
   return bytesOf([...gone, ...left]) - bytesOf(packer.written)
 }
 
-/** Replaces the index objects that are small, or much unused. Other hosts keep their copies of the rest. */
+/**
+ * Replaces the index objects that are small, or have many unused entries. The remaining objects stay, so that other
+ * hosts can keep them cached.
+ */
 async function renewIndex(
   repository: Repository,
   { objects, packs }: Index,
@@ -119,10 +132,13 @@ async function renewIndex(
 
 const bytesOf = (all: readonly { bytes: number }[]): number => all.reduce((sum, { bytes }) => sum + bytes, 0)
 
-/** Files that a kill has left. The folder may also have files of the operator. */
+/**
+ * Matches the temporary files that a killed process has left. The pattern is strict, because the folder may also hold
+ * the operator's files.
+ */
 const LEFT = /\/([0-9a-f]{32}|[0-9A-Z]{26})\.\d+-\d+\./
 
-/** For each row of the index whether a backup needs it, if only as the base of a patch. */
+/** Returns, for each row of the index, whether a backup needs its blob, if only as the base of a patch. */
 async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
   const { index } = reader
   const backups = await allBackups(reader)
@@ -136,7 +152,7 @@ async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
       for (const { id } of idsIn(part)) isNeeded[rowOf(reader, id)] = 1
     }
   }
-  // Downwards, because a base has a lower row than its patches.
+  // One pass from the last row to the first marks all bases, because a base has a lower row than its patches.
   for (let row = isNeeded.length - 1; row >= 0; row--) {
     const base = isNeeded[row] === 1 ? index.blobs.at(row).base : undefined
     if (base !== undefined) isNeeded[base] = 1
@@ -144,7 +160,11 @@ async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
   return isNeeded
 }
 
-/** Under the lock no record is added, but another host may delete one. So a record that was not found is gone only if no later list has it. */
+/**
+ * Reads the records of all backups, and throws if any may have been missed. Under the lock no record is added, but
+ * another host may delete a record. So a record that was not found counts as deleted only if a second listing lacks it
+ * too.
+ */
 async function allBackups({ index, repository }: Reader): Promise<readonly Backup[]> {
   const { objects } = repository
   const { backups, unreadable } = await readBackups(repository)

@@ -1,6 +1,7 @@
 /**
- * The manifest of an image as blobs, so that backups share the parts that have not changed. A *part* has the ids of 256 chunks, a *group*
- * those of 256 parts, and the record those of the groups. 32 zero bytes stand for a chunk or a part of zeros.
+ * Stores the manifest of an image as a tree of blobs, so that backups share the parts that have not changed. A *part*
+ * lists the ids of 256 chunks, a *group* lists the ids of 256 parts, and the backup's record lists the ids of the
+ * groups. 32 zero bytes stand for a chunk or a part of zeros.
  */
 import { hash } from 'node:crypto'
 import { HASH_BYTES } from '../images/merkle.ts'
@@ -15,7 +16,7 @@ export const GROUP_PARTS = 256
 
 export const blobIdOf = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
 
-/** The ids in a part or a group that are not zeros, with their positions. */
+/** Returns the non-zero ids in a part or a group, with their positions. */
 export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number }[] {
   const ids = []
   for (let at = 0; at + HASH_BYTES <= node.length; at += HASH_BYTES)
@@ -23,7 +24,7 @@ export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number 
   return ids
 }
 
-/** @throws GodwitError BACKUP_DAMAGED if no pack has it. */
+/** Returns the index row of a blob. @throws GodwitError BACKUP_DAMAGED if no pack has the blob. */
 export function rowOf({ index, repository }: Reader, id: Buffer): number {
   const row = index.blobs.find(id)
   if (row === -1)
@@ -31,10 +32,10 @@ export function rowOf({ index, repository }: Reader, id: Buffer): number {
   return row
 }
 
-/** The content of parts or groups, by their ids in hex. @throws GodwitError BACKUP_DAMAGED */
+/** Reads parts or groups of a manifest, and returns their content keyed by id in hex. @throws GodwitError BACKUP_DAMAGED */
 async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<string, Buffer>> {
   const nodes = new Map<string, Buffer>()
-  // A guest may have written a chunk with the bytes of a part, so this too may be a patch.
+  // Even a manifest part may be stored as a patch, because a guest may have written a chunk with the same bytes.
   for await (const batch of readChains(reader, new Set(ids.map((id) => rowOf(reader, id)))))
     for (const { blob, chain } of batch) {
       const id = blob.id.toString('hex')
@@ -45,7 +46,7 @@ async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<st
   return nodes
 }
 
-/** @throws GodwitError BACKUP_DAMAGED */
+/** Reads one part or group of a manifest. @throws GodwitError BACKUP_DAMAGED */
 export const readNode = async (reader: Reader, id: Buffer): Promise<Buffer> =>
   (await readNodes(reader, [id])).get(id.toString('hex')) as Buffer
 
@@ -54,7 +55,10 @@ export function changed({ index, onChanged, repository }: Reader, blob: Blob): E
   return damaged(repository.objects.place, `${packName(index.packs[blob.pack]?.id ?? '')} has changed`)
 }
 
-/** The parts of a group with their positions in it, but for those that `isKnown` skips. @throws GodwitError BACKUP_DAMAGED */
+/**
+ * Reads the parts of a group, with their positions in the group. Skips the parts for which `isKnown` returns true.
+ * @throws GodwitError BACKUP_DAMAGED
+ */
 export async function readParts(
   reader: Reader,
   group: string,

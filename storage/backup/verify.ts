@@ -1,4 +1,4 @@
-/** Reads all that some backups need, and checks each chunk against its id. */
+/** Reads all data that the given backups need, and checks each chunk against its id. */
 import type { Task, Verified } from './backups.ts'
 import type { Blob, Pack } from './blob-table.ts'
 import { readChains, rebuild } from './chains.ts'
@@ -8,7 +8,10 @@ import { type Reader, suspectName } from './packs.ts'
 import type { Backup } from './repository.ts'
 import { changed, idsIn, readParts, rowOf } from './trees.ts'
 
-/** Packs that are damaged get a mark if the place can be written, so that the next backup stores their content again. */
+/**
+ * Verifies the backups. If the repository is writable, damaged packs are marked as suspect, so that the next backup
+ * stores their content again.
+ */
 export async function verify(
   { index, repository }: Reader,
   backups: readonly Backup[],
@@ -46,7 +49,10 @@ export async function verify(
   return { bytes, faults }
 }
 
-/** Passes the row of each chunk to `visit`. It goes on after a fault, to find every pack that is damaged. */
+/**
+ * Passes the row of each chunk of the backups to `visit`, and returns the faults. It continues after a fault, to find
+ * every damaged pack.
+ */
 async function walk(
   reader: Reader,
   backups: readonly Backup[],
@@ -82,7 +88,10 @@ async function walk(
   return faults
 }
 
-/** The needed rows, each whole chunk next to all that is patched from it, so that it is read once. */
+/**
+ * Returns the needed rows, ordered so that each whole chunk is next to all patches that build on it, and is read only
+ * once.
+ */
 function byFamily({ blobs }: Index, isNeeded: Uint8Array): Uint32Array {
   const roots = new Uint32Array(blobs.size)
   for (let row = 0; row < blobs.size; row++) {

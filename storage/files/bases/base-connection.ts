@@ -1,20 +1,23 @@
-/** One NBD client of a base: of the process that writes it, or of the peer that serves its complete file. */
+/**
+ * Serves a base to one NBD client. It is used by the process that writes the base, and by the peer when it serves the
+ * complete file.
+ */
 import type { Socket } from 'node:net'
 import { ParserInput } from '../../nbd/parser-input.ts'
 import { readReply, type ReadRequest, session } from '../../nbd/session.ts'
 
-/** QEMU reads whole sectors. */
+/** The size of the export is rounded up to whole sectors, because QEMU reads whole sectors. */
 const SECTOR_BYTES = 512
 
 type Base = {
   readonly path: string
   readonly bytes: number
   read(position: number, length: number): Promise<Uint8Array>
-  /** A read has failed, and is not answered. */
+  /** Handles the error of a read. The client gets no reply to that read. */
   failed(error: unknown): void
 }
 
-/** A client that breaks the protocol is disconnected. */
+/** Answers the NBD reads on a socket. A client that breaks the protocol is disconnected. */
 export function answerReads(socket: Socket, base: Base): void {
   const answer = async ({ cookie, position, length }: ReadRequest): Promise<void> => {
     const content = await base.read(position, length)

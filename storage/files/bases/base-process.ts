@@ -1,12 +1,12 @@
 /**
- * A process that writes the base file of an image and serves the disk to guests meanwhile (base-writer.ts), over NBD on a
- * unix socket. Standard input has an `Order`, one line of JSON, and then the records of ../chunks/frame-places.ts. With the last of
- * them the process needs the peer no more. With `isAhead`, descriptor 3 has the records of the chunks that may be written before that.
- * The process ends
+ * A process that writes the base file of an image and serves the disk to guests meanwhile (base-writer.ts), over NBD on
+ * a unix socket. Standard input has an `Order`, one line of JSON, and then the records of ../chunks/frame-places.ts.
+ * After the last record the process no longer needs the peer. With `isAhead`, descriptor 3 has the records of the
+ * chunks that may be written before the whole image has arrived. The process ends
  *
  *   - when the file was deleted: no disk needs it
  *   - when the file is written, and no guest has been connected for LINGER_MS
- *   - with a message, when the peer ends before that, or a frame is damaged; then the peer starts another process
+ *   - with a message, when the peer ends before the last record, or a frame is damaged; then the peer starts another process
  */
 import { open, rename } from 'node:fs/promises'
 import { createServer, Socket } from 'node:net'
@@ -18,13 +18,16 @@ import { type BaseOrder, BaseWriter } from './base-writer.ts'
 export type Order = BaseOrder & { readonly socket: string; readonly isAhead?: boolean }
 
 const CHECK_MS = 1_000
-/** Longer than a guest takes from its preparation to its first read. */
+/**
+ * How long the process stays after the file is written and no guest is connected. It exceeds the time from a guest's
+ * preparation to its first read.
+ */
 const LINGER_MS = 60_000
 
 const sockets = new Set<Socket>()
 let usedAtMs = performance.now()
 
-/** The whole process ends, so that guests connect to the next one. */
+/** Reports the error and exits, so that guests reconnect to the process that the peer starts next. */
 function fail(error: unknown): never {
   process.stderr.write(`${JSON.stringify(failureOf(error))}\n`)
   exit(1)
@@ -71,7 +74,8 @@ async function main(): Promise<void> {
   const { partial, socket } = order
   const writer = new BaseWriter(order, await open(partial, 'wx+', 0o600))
   const server = createServer((each) => serve(each, writer, order))
-  // Renamed at once, so that it replaces the socket of an earlier process, and no earlier process removes it.
+  // The socket is bound under a temporary name and then renamed. So it replaces the socket of an earlier process, and
+  // no earlier process removes it.
   const own = `${socket}.${process.pid}`
   await new Promise<void>((resolve) => server.listen(own, resolve))
   await rename(own, socket)

@@ -1,12 +1,13 @@
 /**
- * Writes the raw file of an image while guests read the disk from here. A read of a chunk that is not in the file yet writes
- * it first. base-process.ts runs this in a process of its own.
+ * Writes the raw file of an image while guests read the disk from here. A read of a chunk that is not in the file yet
+ * writes it first. base-process.ts runs this in a process of its own.
  *
- * It depends on nobody once it knows where the frames are (../chunks/frame-places.ts): it keeps the segments open, so a collection of
- * garbage may delete them. Only a chunk in a held file can go away meanwhile; it then ends, and is started again. On a full disk reads go on, and the file is finished when there is room.
+ * The writer depends on no other process once it knows where the frames are (../chunks/frame-places.ts): it keeps the
+ * segments open, so garbage collection may delete them. Only a chunk in a held file can go away meanwhile; the process
+ * then exits, and is started again. On a full disk reads go on, and the file is finished when there is free space.
  *
- * While an image is still being fetched, the chunks that are here already can be written ahead. The file is served and finished only by
- * the places of the whole image, which follow when it is complete.
+ * While an image is still being fetched, the chunks that are here already can be written ahead. The file is served and
+ * finished only from the chunk locations of the whole image, which arrive when the image is complete.
  *
  * Invariant: `path` is complete and on disk, or does not exist. No other process writes `partial`.
  */
@@ -30,22 +31,22 @@ import { frameIn, HEADER_BYTES } from '../chunks/segment-frame.ts'
 import { pathOf } from '../chunks/segment-homes.ts'
 
 export type BaseOrder = DiskSize & {
-  /** Number of chunks with content. */
+  /** The number of chunks that are not all zeros. */
   readonly content: number
-  /** Folder of the segments. */
+  /** The folder of the chunk store's segment files. */
   readonly segments: string
-  /** Folders of held files. */
+  /** The folders of held files, which are raw files that the chunk store refers to instead of copying their chunks. */
   readonly held: readonly string[]
   /** Keys of encrypted frames, in hexadecimal digits. */
   readonly keys: readonly { readonly id: number; readonly key: string }[]
-  /** The file while it is written. */
+  /** The temporary path of the file while it is being written. */
   readonly partial: string
   readonly path: string
 }
 
-/** Chunks written at once, beside those that guests read. */
+/** The number of chunks that are written concurrently, besides the chunks that guests read. */
 const PARALLEL_CHUNKS = 2
-/** Chunks written between two looks at the room on the disk: 16 MiB. */
+/** The number of chunks (16 MiB) that are written between two checks of the free disk space. */
 const ROOM_CHUNKS = 64
 const ROOM_MS = 3_000
 
@@ -55,12 +56,12 @@ export class BaseWriter {
   readonly #keys: FrameKeys
   readonly #file: FileHandle
   readonly #held = new HeldFiles()
-  /** One bit for each chunk: it is in the file. */
+  /** A bitmap of the chunks that have been written to the file. */
   readonly #written: Uint8Array
   /** Content of the chunks that are being written. */
   readonly #writing = new Map<number, Promise<Uint8Array>>()
   readonly #segments = new Map<number, Promise<FileHandle>>()
-  /** Called when more places are known. */
+  /** Callbacks to run when more chunk locations have arrived. */
   #waiting: (() => void)[] = []
   isWhole = false
 
@@ -72,18 +73,19 @@ export class BaseWriter {
     this.#written = new Uint8Array(Math.ceil(chunkCount(order) / 8))
   }
 
-  /** Takes the places of the whole image. */
+  /** Reads the locations of all chunks of the image from `records`. */
   async learn(records: AsyncIterable<Buffer>): Promise<void> {
     await this.#learn(this.#places, records)
     if (!this.#places.isComplete) throw new Error('the peer ended before all places were known')
   }
 
-  /** Opens the segments that hold frames, because they may be deleted later. */
+  /** Reads chunk locations into `places`, and opens their segments at once, because the segments may be deleted later. */
   async #learn(places: FramePlaces, records: AsyncIterable<Buffer>): Promise<void> {
     let learned = 0
     for await (const data of records) {
       places.add(data)
-      // In the same turn of the event loop, so that whoever finds a place finds its segment.
+      // The segments are opened in the same turn of the event loop, so that a reader that finds a location also finds
+      // its segment.
       for (; learned < places.count; learned++) {
         const place = places.at(learned)
         for (const { segment } of [place, ...place.chain])
@@ -95,20 +97,21 @@ export class BaseWriter {
     }
   }
 
-  /** Writes these chunks until the places of the whole image begin to arrive. */
+  /** Writes the chunks that `records` lists, until the chunk locations of the whole image begin to arrive. */
   async #writeAhead(records: AsyncIterable<Buffer>): Promise<void> {
     const places = new FramePlaces(this.#order.content)
     await this.#learn(places, records)
     for (let at = 0; at < places.count && this.#places.count === 0; at++) {
       if (at % ROOM_CHUNKS === 0) await this.#waitForRoom()
-      // A merge may have moved the chunk since. The places of the whole image then lead to it, or show the damage.
+      // Errors are ignored, because a merge may have moved the chunk. The locations of the whole image later lead to
+      // the chunk, or show the damage.
       await this.#writeOnce(places.at(at)).catch(() => {})
     }
-    // Little is then left for the last sync, which the file's readers wait for.
+    // Syncing early leaves little for the final sync, which the file's readers wait for.
     if (this.#places.count === 0) await this.#file.datasync()
   }
 
-  /** Writes the whole file. @param ahead The places of the chunks that are here before the whole image is. */
+  /** Writes the whole file. @param ahead The locations of the chunks that are stored before the whole image has arrived. */
   async write(ahead?: AsyncIterable<Buffer>): Promise<void> {
     await this.#file.truncate(this.#order.bytes)
     if (ahead !== undefined) await this.#writeAhead(ahead)
@@ -131,7 +134,8 @@ export class BaseWriter {
     await rename(this.#order.partial, this.#order.path)
     await syncFolder(dirname(this.#order.path))
     this.isWhole = true
-    // They may have been deleted, and guests may stay connected for long.
+    // The segments are closed because they may have been deleted, and would keep their disk space for as long as guests
+    // stay connected.
     for (const segment of this.#segments.values()) await (await segment).close()
   }
 
@@ -143,7 +147,7 @@ export class BaseWriter {
       const end = Math.min(position + length, (index + 1) * chunkBytes)
       const content = await this.#contentOf(index)
       const part = into.subarray(at - position, end - position)
-      // The last sector may be longer than the disk.
+      // The last sector may extend beyond the end of the disk, so `part` may be filled only partly.
       if (content === undefined) await readFully(this.#file, at, part)
       else part.set(content.subarray(at - index * chunkBytes, end - index * chunkBytes))
       at = end
@@ -155,7 +159,10 @@ export class BaseWriter {
     return (await this.#file.stat()).nlink === 0
   }
 
-  /** Writes a chunk. Undefined: it is in the file already, or consists of zeros. */
+  /**
+   * Writes a chunk to the file, and returns its content. Returns `undefined` if the chunk is in the file already, or
+   * consists of zeros.
+   */
   async #contentOf(index: number): Promise<Uint8Array | undefined> {
     if (this.#isWritten(index)) return undefined
     let place = this.#places.find(index)
@@ -196,7 +203,8 @@ export class BaseWriter {
     const chunkBytes = chunkLength(this.#order, index)
     const frames = await Promise.all([...chain, place].map((each) => this.#frameAt(each, chunkBytes)))
     const [first] = frames.every((frame) => frame !== undefined) ? frames : []
-    // While the file is written ahead no guest waits for this thread, and the pool would only add its copies.
+    // Chunks that are written ahead are decompressed on this thread. No guest is waiting yet, and the thread pool would
+    // only add copying.
     const unpackFrame = this.#places.count === 0 ? unpackSync : unpack
     const content =
       first &&
@@ -206,7 +214,7 @@ export class BaseWriter {
       await writeAt(this.#file, content, index * this.#order.chunkBytes)
       this.#written[index >> 3] = (this.#written[index >> 3] ?? 0) | (1 << (index & 7))
     } catch (error) {
-      // Guests do not need the file, and there may be room later.
+      // A full disk is ignored, because guests can be served without the file, and there may be space later.
       if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
     }
     return content

@@ -1,7 +1,7 @@
 /**
- * Chunks in base files, `<image>.raw` in one folder (port: storage/images/bases.ts). The images' manifests tell where
- * each chunk is. They are indexed at the first look-up, and again when a base was added or removed. Content is hashed
- * before it is used.
+ * Reads chunks from base files, `<image>.raw` in one folder (port: storage/images/bases.ts). The images' manifests tell
+ * where each chunk is. The manifests are indexed at the first look-up, and again when a base was added or removed.
+ * Content is hashed before it is used.
  *
  * Bound: ChunkPlaces for BASES_CHUNKS_MAX chunks; further bases are ignored.
  */
@@ -26,7 +26,7 @@ const LEVEL = 3
 type Manifests = Pick<ManifestStore, 'get' | 'has' | 'walk'>
 type Index = { readonly places: ChunkPlaces; readonly bases: readonly Base[] }
 type Place = { readonly path: string; readonly at: number; readonly bytes: number }
-/** Its chunks have the places from `first` on. */
+/** An indexed base. Its chunks have consecutive numbers in the index, starting at `first`. */
 type Base = { readonly manifest: Manifest; readonly first: number }
 
 export function openBases(folder: string, manifests: Manifests): Bases {
@@ -72,7 +72,8 @@ export function openBases(folder: string, manifests: Manifests): Bases {
           const place = placeOf(await current(), id)
           if (place === undefined) throw new GodwitError(missing)
           const content = await contentOf(place)
-          // The chunk changed on disk, or its name only starts like another one's.
+          // A mismatch means that the chunk changed on disk, or that the index found another chunk whose id has the
+          // same prefix.
           if (content === undefined || chunkIdOf(content) !== id) throw new GodwitError(missing)
           return await inWorker('compress', { content, level: LEVEL })
         },
@@ -107,7 +108,7 @@ async function indexOf(images: readonly ImageId[], manifests: Manifests): Promis
   return { places, bases }
 }
 
-/** Undefined when the file is missing or too short. */
+/** Reads a chunk from a base file. Returns `undefined` if the file is missing or too short. */
 async function contentOf({ path, at, bytes }: Place): Promise<Buffer | undefined> {
   const file = await open(path, 'r').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined

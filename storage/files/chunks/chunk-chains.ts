@@ -1,12 +1,13 @@
 /**
- * Reads and makes the records of chunks that are not whole frames (segment-frame.ts). A patch names its base by id, and that may be a patch
- * again. The chain ends at a frame, or at a reference into a held file:
+ * Reads and makes the records of chunks that are not whole frames (segment-frame.ts). A patch names its base by id, and
+ * the base may itself be a patch. The chain ends at a frame, or at a reference into a held file:
  *
  *   patch ─▶ patch ─▶ frame          a later point, on the chunks of earlier ones
  *   patch ─▶ reference               an earlier point, on a base that has been merged forward
  *
- * Invariants: a chunk counts as stored only while its whole chain is. There is no cycle: a new chunk has no patch on it yet, a collection
- * gives a patch only a base from its own chain, and a merge only a reference.
+ * Invariants: a chunk counts as stored only while its whole chain is. There is no cycle: a new chunk has no patch on it
+ * yet, garbage collection gives a patch only a base from its own chain, and a merge gives a patch only a reference as
+ * its base.
  */
 import { free, giveBack } from '../../../protocols/buffers.ts'
 import { noteBulk } from '../../../protocols/engine-flags.ts'
@@ -20,11 +21,14 @@ import { inWorker } from '../workers/pack-pool.ts'
 import { baseOf, fileOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
 import type { Segments } from './segments.ts'
 
-/** A chain has a link for each point in which its chunk has changed, and some hundred at most. This only ends a walk in a damaged index. */
+/**
+ * The limit on following a chain, which only a damaged index reaches. A real chain has one link for each recovery point
+ * in which its chunk has changed, a few hundred at most.
+ */
 const LINKS_MAX = 8_192
-/** Of a new chunk. Reading it takes a look-up and a small read for each. */
+/** The most patches in the chain of a new chunk. Reading the chunk takes a look-up and a small read for each patch. */
 const PATCHES_MAX = 64
-/** A smaller frame is not worth reading its base. */
+/** A frame below this size is stored whole, because a patch would save too little to justify reading its base. */
 const FRAME_BYTES_MIN = 8 * 1024
 
 export type Entry = readonly [ChunkId, Place]
@@ -38,7 +42,10 @@ type Ports = {
   readonly placeOf: (id: ChunkId) => Promise<Place | undefined>
 }
 
-/** `frames`: as in storage/images/patch.ts, each in a buffer of its own; undefined if one of them has changed on disk. */
+/**
+ * A chain that has been read. `frames` is as in storage/images/patch.ts, with each frame in its own buffer. It is
+ * `undefined` if any frame is damaged on disk.
+ */
 type Chain = { readonly entries: readonly Entry[]; readonly frames: Uint8Array[] | undefined }
 
 export class ChunkChains {
@@ -48,7 +55,10 @@ export class ChunkChains {
     this.#ports = ports
   }
 
-  /** Whether each chunk is stored with its whole chain, which counts as used from now on. */
+  /**
+   * Returns whether each chunk is stored with its whole chain. Also marks the chains as used, which protects them from
+   * garbage collection.
+   */
   async areWhole(ids: readonly ChunkId[], isLastTry = false): Promise<boolean[]> {
     const { inUse, places } = this.#ports
     const whole = ids.map(() => false)
@@ -65,7 +75,8 @@ export class ChunkChains {
       })
     }
     if (isLastTry || broken.length === 0) return whole
-    // A collection may have given the patch another base, and removed the earlier one.
+    // Broken chains are checked once more, because garbage collection may just have given a patch another base and
+    // removed the old base.
     const again = await this.areWhole(
       broken.map((at) => ids[at] as ChunkId),
       true,
@@ -74,7 +85,10 @@ export class ChunkChains {
     return whole
   }
 
-  /** From the chunk to the end of its chain; undefined if that is broken, or ends in a file that is absent. */
+  /**
+   * Returns the index entries from the chunk to the end of its chain. Returns `undefined` if the chain is broken or, by
+   * default, ends in an absent file.
+   */
   async entriesOf(id: ChunkId, files: 'present' | 'also absent' = 'present'): Promise<Entry[] | undefined> {
     const entries: Entry[] = []
     for (let next: ChunkId | undefined = id; next !== undefined && entries.length < LINKS_MAX;) {
@@ -96,7 +110,7 @@ export class ChunkChains {
   }
 
   /**
-   * The whole frame of a chunk, verified; undefined if some part of its chain has changed on disk.
+   * Returns the verified whole frame of a chunk, or `undefined` if some part of its chain has changed on disk.
    *
    * @param form With `none` the chunk is only verified, and the returned frame is empty.
    */
@@ -111,14 +125,17 @@ export class ChunkChains {
     return frame
   }
 
-  /** Verified; undefined if it is missing or damaged. */
+  /** Returns the verified content of a chunk, or `undefined` if the chunk is missing or damaged. */
   async contentOf(id: ChunkId): Promise<Uint8Array | undefined> {
     const chain = (await this.#chainOf(id))?.frames
     const content = chain && (await inWorker('content', { id, chain }, buffersOf(chain)))
     return content?.length ? content : undefined
   }
 
-  /** What a new chunk may be patched on. Its chain stays smaller than the chunk. */
+  /**
+   * Prepares the chunk `like` as the base for a new chunk's patch, or returns `undefined` if it is unsuitable.
+   * `bytesMax` in the result keeps all patches of the chain together smaller than the whole chunk.
+   */
   async baseOf(like: ChunkId): Promise<NewBase | undefined> {
     if (!(await this.areWhole([like]))[0]) return undefined
     const { entries = [], frames } = (await this.#chainOf(like)) ?? {}
@@ -132,7 +149,10 @@ export class ChunkChains {
       : { chain: frames, id, bytesMax, link: { base: like, wholeBytes } }
   }
 
-  /** The record of a chunk that the store lacks: a patch on `like`, if that pays. */
+  /**
+   * Returns the record for a chunk that the store lacks: a patch on the chunk `like` if that is small enough, otherwise
+   * the whole frame.
+   */
   async recordOfNew(whole: NewRecord, like: ChunkId): Promise<NewRecord> {
     const base = whole.frame.length < FRAME_BYTES_MIN ? undefined : await this.baseOf(like)
     return base
@@ -140,7 +160,10 @@ export class ChunkChains {
       : whole
   }
 
-  /** The patches between a chunk and one further down its chain, as one. Reads neither of the two. */
+  /**
+   * Joins the patches between a chunk and a `base` further down its chain into one patch, without rebuilding either
+   * chunk.
+   */
   async patchSince(id: ChunkId, base: ChunkId): Promise<StoredPatch | undefined> {
     const entries = (await this.entriesOf(id)) ?? []
     const patches = entries.slice(
@@ -160,7 +183,10 @@ export class ChunkChains {
     return frame.length === 0 ? undefined : { frame, wholeBytes: this.#ports.segments.frameBytes(own) }
   }
 
-  /** The record of a stored chunk as a patch on `base` of at most this share of its size, or else whole. */
+  /**
+   * Returns a new record for a stored chunk: a patch on `base` if that takes at most `share` of the whole frame's size,
+   * otherwise the whole frame.
+   */
   async recordOn([id, { chunkBytes }]: Entry, base: ChunkId, share: number): Promise<NewRecord | undefined> {
     const frame = await this.read(id)
     if (!(frame instanceof Uint8Array)) return undefined
@@ -170,7 +196,10 @@ export class ChunkChains {
       : { frame, chunkBytes }
   }
 
-  /** A merge changes a chunk's record before it overwrites its place. So what was read between two equal look-ups is that chunk. */
+  /**
+   * Reads a chunk's chain, and retries until the index entries are the same before and after the read. That is safe
+   * because a merge changes a chunk's record before it overwrites the chunk's bytes.
+   */
   async #chainOf(id: ChunkId): Promise<Chain | undefined> {
     for (let entries = await this.entriesOf(id); ;) {
       const frames = entries && (await Promise.allSettled(entries.map((each) => this.#frameOf(each))))
@@ -205,7 +234,10 @@ export class ChunkChains {
   }
 }
 
-/** @param content The content of `base`. The buffers of its chain are used up. */
+/**
+ * Returns `whole` as a patch on `base`, or unchanged if the patch would exceed `bytesMax`. `content` is the content of
+ * `base`. Its buffers are transferred to a worker, and cannot be used afterwards.
+ */
 async function patched(
   whole: NewRecord,
   base: ChunkId,

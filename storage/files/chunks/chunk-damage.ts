@@ -1,10 +1,12 @@
 /**
- * The chunks that the disk has damaged, and what remains of each. The store forgets the record of such a chunk, so that it can be fetched
- * again. This list stays in the index until the chunk is whole again, or no manifest names it:
+ * Lists the chunks that the disk has damaged, and keeps the *remains* (the bytes that can still be read) of each. The
+ * store forgets the record of such a chunk, so that it can be fetched again. A chunk stays listed in the index until it
+ * is whole again, or no manifest names it:
  *
  *   a read fails its check ─▶ listed, its remains copied ─▶ the patches on it are rebuilt, or listed too
  *
- * The remains are stored as a chunk of their own, because a merge or a collection may overwrite the damaged place.
+ * The remains are stored as a chunk of their own, because a merge or garbage collection may overwrite the damaged
+ * location.
  *
  * Invariant: content is stored under the id of a damaged chunk only if it matches that id.
  */
@@ -20,25 +22,28 @@ import type { ChunkIndex, Damage } from './chunk-index.ts'
 import type { CollectionPorts } from './garbage-collection.ts'
 import { baseOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
 
-/** A disk with more damaged chunks is lost. Further ones only count as missing. */
+/** The most damaged chunks that are listed. A disk with more is beyond saving, and further chunks only count as missing. */
 const LISTED_MAX = 16_384
-/** Remains take room, so only the first chunks keep theirs: 256 MiB. */
+/** The number of damaged chunks whose readable bytes are kept, which limits that data to 256 MiB. */
 const REMAINS_MAX = 1_024
 const PAGE = 1_024
 
-/** What is left of a chunk. `lost`: the numbers of its blocks of 4 KiB that are wrong, or may be. */
+/** The readable bytes of a damaged chunk. `lost` has the numbers of the 4 KiB blocks that are, or may be, wrong. */
 export type Remains = { readonly content: Uint8Array; readonly lost: readonly number[] }
 
-/** Saves what can be saved of damaged chunks. */
+/** The operations that recover as much as possible from damaged chunks. */
 export type Salvage = {
-  /** The chunks that are damaged, and not whole again. */
+  /** Returns the chunks that are damaged and have not been repaired. */
   list(): Promise<ChunkId[]>
-  /** Nothing is lost of a whole chunk, and everything of a missing one. */
+  /**
+   * Returns the readable bytes of a chunk. An intact chunk has no lost blocks, and a missing chunk has only lost
+   * blocks.
+   */
   remainsOf(id: ChunkId, chunkBytes: number): Promise<Remains>
   /** Stores a chunk of a disk that may not have been read completely. With lost blocks the returned id is that of a damaged chunk. */
   putRemains(remains: Remains): Promise<ChunkId>
   /**
-   * Offers what a disk has in the place of a damaged chunk, which mends the chunk if it matches.
+   * Offers the bytes that a disk has at the position of a damaged chunk. They repair the chunk if they match its id.
    *
    * @returns Whether the id came from `putRemains`, and the disk can now read the lost blocks.
    */
@@ -60,9 +65,9 @@ type Ports = Pick<
 export class ChunkDamage implements Salvage {
   readonly #store: Ports
   readonly #listed: Map<ChunkId, Damage>
-  /** Whether the index may have patches on a damaged chunk that have not been looked at. */
+  /** Whether the index may have patches on a damaged chunk that have not been examined yet. */
   #hasNews: boolean
-  /** Chunks that are listed, and whose bad record is being removed. */
+  /** The damaged chunks whose bad record is being removed from the index. */
   readonly #dropping = new Set<ChunkId>()
   #examining: Promise<void> = Promise.resolve()
 
@@ -72,7 +77,10 @@ export class ChunkDamage implements Salvage {
     this.#hasNews = this.#listed.size > 0
   }
 
-  /** This record has failed its check. @returns Whether the chunk could be rebuilt, and has a new record. */
+  /**
+   * Handles a record that has failed its check. Returns true if the chunk could be rebuilt and has a new record.
+   * Otherwise lists the chunk as damaged.
+   */
   async noteBadRecord(id: ChunkId, place: Place): Promise<boolean> {
     const remains = await this.#fromRecord(id, place)
     if (remains.lost.length === 0) {
@@ -91,7 +99,10 @@ export class ChunkDamage implements Salvage {
     return false
   }
 
-  /** The chunk under this patch is damaged. A patch that replaces the bad block loses nothing. @returns As `noteBadRecord`. */
+  /**
+   * Handles a patch whose base is damaged. Returns whether the patched chunk could be rebuilt, which is possible if the
+   * patch replaces all bad blocks.
+   */
   async noteBadBase(id: ChunkId, place: Place): Promise<boolean> {
     if (this.#listed.has(id)) return false
     const remains = await this.#fromRecord(id, place)
@@ -100,7 +111,10 @@ export class ChunkDamage implements Salvage {
     return remains.lost.length === 0
   }
 
-  /** A base has wrong bytes at this place. Version 0.2.0 forgot the record of such a chunk without listing it. */
+  /**
+   * Handles wrong bytes in a base file for a chunk that has no record and is not listed as damaged. Version 0.2.0
+   * forgot the record of such a chunk without listing it.
+   */
   async noteBadPlace(id: ChunkId, chunkBytes: number, link: Link): Promise<void> {
     if (this.#listed.has(id) || (await this.#store.placeOf(id)) !== undefined) return
     await this.noteBadRecord(id, { segment: 0, offset: 0, frameBytes: 0, chunkBytes, link })
@@ -109,7 +123,7 @@ export class ChunkDamage implements Salvage {
   async list(): Promise<ChunkId[]> {
     this.#examining = this.#examining.catch(() => {}).then(() => this.#examinePatches())
     await this.#examining
-    // The record that has failed is still in the index for a moment after its chunk was listed.
+    // Chunks whose bad record is still being removed are skipped, because that record would make them look intact.
     const ids = [...this.#listed.keys()].filter((id) => !this.#dropping.has(id))
     const whole = await this.#store.chains.areWhole(ids)
     for (const [at, id] of ids.entries()) if (whole[at] === true) await this.#remove(id)
@@ -120,11 +134,14 @@ export class ChunkDamage implements Salvage {
     return this.#listed.values().reduce((last, { foundMs }) => Math.max(last, foundMs), 0)
   }
 
-  /** Reads the damaged places again: the fault may have been in a cable, or an operator may have put a good copy of the file back. */
+  /**
+   * Reads the damaged locations again: the fault may have been in a cable, or an operator may have put a good copy of
+   * the file back.
+   */
   async readAgain(): Promise<void> {
     for (const [id, { place }] of this.#listed) {
       if (place === undefined || this.#store.isStopped()) continue
-      // Its file may have been deleted, or be in a pool that is away.
+      // Errors are ignored, because the chunk's file may have been deleted, or be in a pool that is unavailable.
       const remains = await this.#fromRecord(id, place).catch(() => undefined)
       if (remains?.lost.length === 0) await this.#put(remains.content)
     }
@@ -136,7 +153,7 @@ export class ChunkDamage implements Salvage {
       if (!marked.has(id) && !this.#store.inUse.isInUse(id)) await this.#remove(id)
   }
 
-  /** The chunks that hold remains. No manifest names them. */
+  /** Returns the ids of the chunks that hold the readable bytes of damaged chunks. No manifest names these chunks. */
   remainsIds(): ChunkId[] {
     return [...this.#listed.values()].flatMap(({ remains }) => remains ?? [])
   }
@@ -188,7 +205,10 @@ export class ChunkDamage implements Salvage {
     }
   }
 
-  /** A chain is also broken while the pool of its file is away, which is no damage. */
+  /**
+   * Returns whether a patch's chain is broken by damage. A chain that ends in a file of an unavailable pool does not
+   * count as damaged.
+   */
   async #restsOnDamage(place: Place): Promise<boolean> {
     const base = baseOf(place)
     return base !== undefined && (await this.#store.chains.entriesOf(base, 'also absent')) === undefined
@@ -197,7 +217,7 @@ export class ChunkDamage implements Salvage {
   async #fromRecord(id: ChunkId, place: Place): Promise<Remains> {
     const { content, lost } = await this.#readRecord(id, place)
     if (chunkIdOf(content) === id) return { content, lost: [] }
-    // Without an error from the disk, any block may be the wrong one.
+    // If the disk reported no error, any block may be wrong, so all blocks count as lost.
     return { content, lost: lost.length > 0 ? lost : allLost(content.length).lost }
   }
 
@@ -228,7 +248,7 @@ export class ChunkDamage implements Salvage {
     this.#store.inUse.markUsed(id)
     if (this.#listed.size >= LISTED_MAX) return
     const isKept = this.#listed.size < REMAINS_MAX && (wasNeverRead || !isZeros(content))
-    // On a full disk the damage is listed without its remains.
+    // On a full disk the chunk is listed as damaged without a copy of its readable bytes.
     const remains = isKept ? await this.#put(content).catch(() => undefined) : undefined
     const damage = { lost, place, remains, wasNeverRead, foundMs: Date.now() }
     this.#listed.set(id, damage)

@@ -13,11 +13,11 @@ import { openDatabase, type Change, type Database } from '../../level/database.t
 export type Damage = {
   /** The numbers of the chunk's blocks of 4 KiB that are wrong, or may be. */
   readonly lost: readonly number[]
-  /** The chunk that has what was still readable. */
+  /** The chunk that holds the damaged chunk's readable bytes. */
   readonly remains?: ChunkId | undefined
-  /** The record that has failed its check. */
+  /** The location of the record that failed its check. */
   readonly place?: Place | undefined
-  /** A capture could not read the chunk, so its true id is unknown. */
+  /** Whether a capture could not read the chunk, so that its true id is unknown. */
   readonly wasNeverRead: boolean
   readonly foundMs: number
 }
@@ -26,30 +26,42 @@ export type ChunkIndex = {
   readonly checkpoint: Position
   /** The damaged chunks at the time when the index was opened. */
   readonly damage: ReadonlyMap<ChunkId, Damage>
-  /** The write is synced. An undefined entry takes the chunk off the list. */
+  /** Records a chunk as damaged, or removes it from the list if `damage` is `undefined`. The write is synced. */
   saveDamage(id: ChunkId, damage: Damage | undefined): Promise<void>
   get(id: ChunkId): Promise<Place | undefined>
-  /** The place of each chunk, in the order of `ids`. */
+  /** Returns the location of each chunk, in the order of `ids`. */
   places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
-  /** Synced. One change at a time. @throws GodwitError DISK_FULL, IO */
+  /**
+   * Adds chunk locations and advances the checkpoint, in one synced write. Callers must make one change at a time.
+   * @throws GodwitError DISK_FULL, IO
+   */
   add(places: ReadonlyMap<ChunkId, Place>, checkpoint: Position): Promise<void>
-  /** Removes a few thousand chunks at most. A power cut may restore them unless `synced`. */
+  /**
+   * Removes chunks from the index, at most a few thousand per call. Unless `synced` is set, a power cut may bring them
+   * back.
+   */
   drop(ids: readonly ChunkId[], synced: boolean): Promise<void>
-  /** The first `count` chunks after an id, in order; '' starts with the first. Returns fewer only at the end. */
+  /**
+   * Returns the next `count` chunks after the id `past`, in order, or fewer at the end. An empty `past` starts with the
+   * first chunk.
+   */
   page(past: ChunkId | '', count: number): Promise<(readonly [ChunkId, Place])[]>
-  /** The last chunk that was scrubbed. A power cut may reset it. */
+  /** Returns the last chunk that was scrubbed. A power cut may set this position back. */
   scrubbed(): Promise<ChunkId | ''>
   setScrubbed(upTo: ChunkId | ''): Promise<void>
-  /** Whether the segments may contain such records. */
+  /** Returns whether the segments may contain records of this kind. */
   mayHave(records: keyof typeof VERSIONS): boolean
-  /** Keeps versions that cannot read such records from opening the folder. They would take them for damage, and forget them. */
+  /**
+   * Raises the folder's format version, so that releases that cannot read this kind of record refuse the folder. They
+   * would treat such records as damage, and forget them.
+   */
   allow(records: keyof typeof VERSIONS): Promise<void>
   close(): Promise<void>
 }
 
-/** The version of the folder from which its segments may contain each kind of record. */
+/** For each kind of record, the lowest format version of a folder whose segments may contain it. */
 const VERSIONS = { plain: 1, encrypted: 2, linked: 3, deltas: 4 }
-// Shorter than a chunk's key, so they never collide.
+// The keys of the index's own metadata are shorter than a chunk's key, so they never collide with one.
 const VERSION_KEY = Buffer.from('format')
 const CHECKPOINT_KEY = Buffer.from('checkpoint')
 const SCRUBBED_KEY = Buffer.from('scrubbed')
@@ -58,9 +70,12 @@ const KEY_BYTES = 32
 /** This prefix precedes the id of a damaged chunk. These keys sort after all chunks, so the pages of earlier versions stay complete. */
 const DAMAGE_PREFIX = Buffer.alloc(KEY_BYTES, 0xff)
 const PLACE_BYTES = 16
-/** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */
+/** The most keys in one look-up, so that it blocks a thread of the pool for at most about 10 ms. */
 const KEYS_MAX = 4_096
-/** A scrub takes a step each minute, also on an idle host. After a crash it repeats at most this many. */
+/**
+ * The scrub position is written only once in this many steps, because a scrub takes a step each minute, even on an idle
+ * host. After a crash it repeats at most this many steps.
+ */
 const SCRUB_STEPS_PER_WRITE = 30
 
 export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex>> {
@@ -161,8 +176,8 @@ function indexOn(
 }
 
 /**
- * Combines look-ups: those that arrive while one is running go into the next. A look-up takes 0.1 ms of the main thread
- * and a thread switch, whether for one key or a hundred.
+ * Batches look-ups: keys that arrive while a batch is running go into the next batch. A look-up takes 0.1 ms of the
+ * main thread and a thread switch, whether for one key or a hundred.
  */
 function combineLookups<K, V>(lookUp: (keys: readonly K[]) => Promise<V[]>): (key: K) => Promise<V> {
   type Lookup = { key: K; resolve: (value: V) => void; reject: (error: unknown) => void }
@@ -170,7 +185,7 @@ function combineLookups<K, V>(lookUp: (keys: readonly K[]) => Promise<V[]>): (ke
   let isRunning = false
   const run = async (): Promise<void> => {
     isRunning = true
-    // Includes look-ups of the same turn of the event loop.
+    // Waiting for one microtask lets look-ups from the same turn of the event loop join the batch.
     await Promise.resolve()
     while (waiting.length > 0) {
       const batch = waiting.splice(0, KEYS_MAX)

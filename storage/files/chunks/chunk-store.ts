@@ -1,11 +1,12 @@
 /**
  * The chunk store on files: frames in segments, and an index of them (docs/internals/decisions/0006-chunk-store.md).
  *
- * A chunk is stored as soon as the kernel has its frame. Until the next checkpoint only this process knows its place;
- * after a crash the segments are scanned for it. A checkpoint syncs the segments before the index, so the index never
- * names a frame that a power cut could remove.
+ * A chunk is stored as soon as the kernel has its frame. Until the next checkpoint only this process knows its
+ * location; after a crash the segments are scanned for it. A checkpoint syncs the segments before the index, so the
+ * index never names a frame that a power cut could remove.
  *
- * In place of a frame a chunk may have a patch, or a reference into the file of a disk (chunk-chains.ts, ../in-place/in-place.ts).
+ * In place of a frame a chunk may have a patch, or a reference into the file of a disk (chunk-chains.ts,
+ * ../in-place/in-place.ts).
  */
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -41,42 +42,60 @@ import { SegmentHomes, type StorePools } from './segment-homes.ts'
 import { type SegmentsOptions, segmentsIn } from './segments.ts'
 
 export type FileChunkStore = ChunkStore & {
-  /** Folder of the segments, and the keys of their frames: for a process that reads frames itself (frame-places.ts). `home`: of new ones. */
+  /**
+   * The segments' folder and the frames' encryption keys, for a process that reads frames itself (frame-places.ts).
+   * `home` is the folder in which new segments are created.
+   */
   readonly segmentFiles: { readonly folder: string; readonly keys: FrameKeys; readonly home: string }
-  /** Where frames are in the segments, in the order of `ids`. */
+  /** Returns the location of each chunk's frame in the segments, in the order of `ids`. */
   places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
   readonly chains: Pick<ChunkChains, 'contentOf' | 'entriesOf'>
   readonly files: HeldFiles
   readonly inPlace: InPlace
   readonly salvage: Salvage
-  /** Whether patches and references may be written (`linkWhile`). */
+  /** Returns whether patches and references may be written (see `linkWhile`). */
   mayLink(): boolean
-  /** Synced. From then on earlier versions refuse the data folder. */
+  /**
+   * Durably marks the store as containing patches and references. From then on, releases that lack them refuse the data
+   * folder.
+   */
   beginLinks(): Promise<void>
-  /** Synced. From then on versions without deltas refuse the data folder. They would take a delta for a disk, and delete the image under it. */
+  /**
+   * Durably marks the store as containing deltas. From then on, releases without deltas refuse the data folder. They
+   * would mistake a delta for a disk, and delete the image under it.
+   */
   beginDeltas(): Promise<void>
-  /** How many chunks that were held in place have turned out damaged since the store was opened. */
+  /** The number of chunks stored by reference to a disk's file that were found damaged since the store was opened. */
   readonly damagedInPlace: number
   /** Waits for running calls and a last checkpoint. Do not call the store afterwards. */
   close(): Promise<void>
 }
 
 /**
- * Frames that are not in the index yet. Beyond this a checkpoint starts, and beyond twice this writes wait for it. So
- * after a crash at most three times this is scanned.
+ * The limit on frames that are not in the index yet. At the limit a checkpoint starts, and at twice the limit writes
+ * wait for the checkpoint. So after a crash at most three times this amount is scanned.
  */
 const UNINDEXED_BYTES_MAX = 64 * 1024 * 1024
 const UNINDEXED_MAX = 4_096
-/** Chunks known to be missing: a missing chunk that was looked up is usually written next. 2 MiB. */
+/**
+ * The size of the cache of chunks that are known to be missing (2 MiB). A missing chunk that was looked up is usually
+ * written next.
+ */
 const ABSENT_MAX = 16_384
-/** So many received frames are verified at once. That is half of libuv's threads, so that Raft's fsync never queues behind them. */
+/**
+ * The number of received frames that are verified at once. That is half of libuv's threads, so that Raft's fsync never
+ * queues behind them.
+ */
 const CHECKING_MAX = 2
 
 export type ChunkStoreOptions = Partial<Pick<SegmentsOptions, 'segmentBytesMax' | 'keys' | 'datasync'>> & {
   readonly pools?: StorePools
 }
 
-/** DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, STORE_KEY, DISK_FULL or IO when the folder cannot be opened. */
+/**
+ * Opens the chunk store. Fails with DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, STORE_KEY, DISK_FULL or IO if the folder
+ * cannot be opened.
+ */
 export async function openChunkStore(
   folder: string,
   options: ChunkStoreOptions = {},
@@ -122,22 +141,22 @@ class SegmentedChunkStore implements FileChunkStore {
   readonly #index: ChunkIndex
   readonly #unindexed: Map<ChunkId, Place>
   #unindexedBytes = 0
-  /** Known to be missing, so writing them needs no look-up. */
+  /** The chunks that are known to be missing, so that writing them needs no look-up. */
   readonly #absent = new Set<ChunkId>()
   #checkpoints = 0
   #isCheckpointing = false
-  /** Running writes, by chunk. */
+  /** The writes in progress, keyed by chunk. */
   readonly #writing = new Map<ChunkId, Promise<Outcome<void>>>()
-  /** Those of `#writing` that give a stored chunk another record. */
+  /** The writes in `#writing` that replace the record of a stored chunk. */
   readonly #replacing = new Map<ChunkId, Promise<unknown>>()
   readonly #running = new Set<Promise<unknown>>()
-  /** Changes of the index, one after the other. */
+  /** The tail of the queue that runs changes of the index one after another. */
   #indexQueue: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | undefined
   readonly #inUse = new ChunksInUse()
-  /** The disk has lost chunks, and no sync without a hold has reported it yet. */
+  /** Set when the disk has lost chunks, until a `sync` without a hold has reported the loss. */
   #unreportedLoss: { readonly why: unknown } | undefined
-  /** Chunks that a collection is removing: callers who look one up wait until it is done. */
+  /** The chunks that garbage collection is removing. A look-up of such a chunk waits until the removal is done. */
   #forgetting: { readonly ids: ReadonlySet<ChunkId>; readonly done: Promise<void> } | undefined
   #checking = 0
   readonly #checkQueue: (() => void)[] = []
@@ -187,17 +206,18 @@ class SegmentedChunkStore implements FileChunkStore {
     this.inPlace = new InPlace(this.#parts)
   }
 
-  /** Takes over what the scan of the segments has found. */
+  /** Waits for the scan of the segments, and accounts for the unindexed frames that it found. */
   async ready(): Promise<void> {
     await this.#segments.ready()
-    // The index may have been lost.
+    // The format version for patches and references is set again, because the index that recorded it may have been
+    // lost.
     if (this.#unindexed.values().some(({ link }) => link !== undefined)) await this.beginLinks()
     if (!this.#isReady)
       for (const { frameBytes } of this.#unindexed.values()) this.#unindexedBytes += frameBytes
     this.#isReady = true
   }
 
-  /** Fails with IO while a pool with segments is away. */
+  /** Runs `work` once the store is ready. Fails with IO while a pool with segments is unavailable. */
   #whilePresent<T>(work: () => Promise<T>): Promise<T> {
     return this.#mount.guard(() => (this.#isReady ? work() : this.ready().then(work)))
   }
@@ -222,7 +242,8 @@ class SegmentedChunkStore implements FileChunkStore {
     this.#answer(done, async () => {
       const checkpoints = this.#checkpoints
       const held = await this.chains.areWhole(ids)
-      // Without a checkpoint in between, all later writes are still in `unindexed`.
+      // Missing chunks are cached only if no checkpoint ran meanwhile. Only then are all chunks written since the
+      // look-up still in `#unindexed`.
       if (checkpoints === this.#checkpoints) this.#rememberAbsent(ids.filter((_, at) => held[at] !== true))
       return ok(held)
     })
@@ -250,7 +271,7 @@ class SegmentedChunkStore implements FileChunkStore {
   async #places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]> {
     if (ids.some((id) => this.#forgetting?.ids.has(id) === true)) await this.#forgetting?.done
     if (this.#replacing.size > 0) await Promise.all(ids.flatMap((id) => this.#replacing.get(id) ?? []))
-    // A chunk that a checkpoint moves meanwhile is found in one place or the other.
+    // `#unindexed` is read before the index, so a chunk that a checkpoint moves meanwhile is found in one of the two.
     const here = ids.map((id) => this.#unindexed.get(id))
     const others = ids.filter((_, i) => here[i] === undefined)
     const indexed = others.length === 0 ? await nothingLookedUp() : await this.#index.places(others)
@@ -274,7 +295,7 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   baseOf(like: ChunkId, done: Done<NewBase | undefined>): void {
-    // The base may be on a disk that fails.
+    // A read error only means that there is no base, because the base may be on a failing disk.
     this.#answer(done, async () =>
       ok(this.mayLink() ? await this.chains.baseOf(like).catch(() => undefined) : undefined),
     )
@@ -315,7 +336,10 @@ class SegmentedChunkStore implements FileChunkStore {
     if (loss !== undefined) throw loss.why
   }
 
-  /** The last segment was cut at this position, because later frames could not be synced. */
+  /**
+   * Forgets the frames from `past` on, and records the loss. The last segment was truncated there, because later frames
+   * could not be synced.
+   */
   lose(past: Position, why: unknown): void {
     for (const [id, place] of this.#unindexed) {
       if (isBefore(place, past)) continue
@@ -332,7 +356,8 @@ class SegmentedChunkStore implements FileChunkStore {
 
   collect(collection: Collection, done: Done<Collected>): void {
     this.#answer(done, async () => {
-      // The patches on a damaged chunk are rebuilt from records that the collection may remove.
+      // Listing the damage first rebuilds the patches on damaged chunks, which needs records that garbage collection
+      // may remove.
       await this.salvage.list().catch(() => {})
       return collect(this.#parts, collection)
     })
@@ -350,7 +375,7 @@ class SegmentedChunkStore implements FileChunkStore {
       const paced = limitRate(bytesPerSecondMax, () => this.#closing !== undefined)
       let past = await this.#index.scrubbed()
       let [chunks, bytes] = [0, 0]
-      // A scrub reads the index, so it must contain every chunk at the start.
+      // A scrub walks the index, so a checkpoint first adds all unindexed chunks to it.
       if (past === '') await this.#checkpoint(() => this.#unindexed.size > 0)
       let wrapped = false
       while (bytes < bytesMax && !wrapped && this.#closing === undefined) {
@@ -359,7 +384,7 @@ class SegmentedChunkStore implements FileChunkStore {
         wrapped = next === undefined
         if (next === undefined) continue
         const frame = await this.#frameOf(past, 'none')
-        // Such a patch stays: it is of use again once its base is repaired.
+        // A patch with a broken chain is reported but kept, because it is usable again once its base is repaired.
         const isBroken =
           frame === 'missing' &&
           baseOf(next[1]) !== undefined &&
@@ -385,14 +410,17 @@ class SegmentedChunkStore implements FileChunkStore {
 
   async #close(): Promise<void> {
     await Promise.all(this.#running)
-    // If the disk is full, the next process scans the segments instead.
+    // The last checkpoint may fail on a full disk. The next process then scans the segments instead.
     await this.#whilePresent(() => this.#checkpoint()).catch(() => {})
     const closed = this.#segments.close()
     await (this.#mount.isAway ? void closed.catch(() => {}) : closed)
     await this.#index.close()
   }
 
-  /** If several callers write a chunk at once, the first sound frame is stored. */
+  /**
+   * Writes a chunk unless it is already stored. If several callers write the chunk at once, the first valid frame is
+   * stored.
+   */
   async #writeOnce(packed: Packed, isTrusted: boolean): Promise<Outcome<void>> {
     const { id } = packed
     for (let other = this.#writing.get(id); other !== undefined; other = this.#writing.get(id)) {
@@ -408,7 +436,8 @@ class SegmentedChunkStore implements FileChunkStore {
 
   async #writeNew({ id, frame, chunkBytes, like, link }: Packed, isTrusted: boolean): Promise<Outcome<void>> {
     const isPatch = this.#index.mayHave('linked') && (like ?? link) !== undefined
-    // A record may be left of a chunk whose chain is broken.
+    // The cache of missing chunks is not trusted for a patch, because a chunk with a broken chain counts as missing but
+    // still has a record.
     const place = this.#absent.delete(id) && !isPatch ? undefined : await this.#placeOf(id)
     if (place !== undefined && (place.link === undefined || (await this.chains.areWhole([id]))[0]))
       return ok(undefined)
@@ -416,7 +445,7 @@ class SegmentedChunkStore implements FileChunkStore {
       return failed({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
     const record = { frame, chunkBytes, ...(link && { link }) }
     const isPatched = like !== undefined && place === undefined && this.mayLink()
-    // The base may be on a disk that fails.
+    // The chunk is stored whole if patching fails, because the base may be on a failing disk.
     await this.#append(
       id,
       isPatched ? await this.chains.recordOfNew(record, like).catch(() => record) : record,
@@ -446,7 +475,10 @@ class SegmentedChunkStore implements FileChunkStore {
     else if (this.#isUnindexedFull()) this.#startCheckpoint()
   }
 
-  /** A damaged chunk is removed from the store, and listed, before this resolves. One that could be rebuilt is read once more. */
+  /**
+   * Reads a chunk's frame. A damaged chunk is removed from the store and listed as damaged before this resolves. If the
+   * chunk could be rebuilt, it is read once more.
+   */
   async #frameOf(
     id: ChunkId,
     form: FrameForm | 'none' = 'compressed',
@@ -462,7 +494,8 @@ class SegmentedChunkStore implements FileChunkStore {
         place = now
         continue
       }
-      // The damage may be further down the chain. Once that is repaired, the patches on it are of use again.
+      // The damage may be in a base further down the chain. The patch is then kept, because it is usable again once
+      // that base is repaired.
       const base = baseOf(place)
       const isBaseBad = base !== undefined && !((await this.#frameOf(base)) instanceof Uint8Array)
       if (fileOf(place) !== undefined) this.damagedInPlace++
@@ -486,7 +519,7 @@ class SegmentedChunkStore implements FileChunkStore {
     try {
       return await isFrameOf(id, frame, chunkBytes)
     } finally {
-      // The next caller in the queue takes this place.
+      // The next caller in the queue takes over this verification slot.
       const next = this.#checkQueue.shift()
       if (next === undefined) this.#checking--
       else next()
@@ -503,7 +536,10 @@ class SegmentedChunkStore implements FileChunkStore {
     return this.#unindexed.get(id) ?? this.#unlessLost(await this.#index.get(id))
   }
 
-  /** The segments of a pool that was given up are empty (segment-homes.ts). The index has all of a reference. */
+  /**
+   * Returns the location, or `undefined` if its segment is empty because its pool was given up (segment-homes.ts). A
+   * reference into a file survives that, because the index holds all of it.
+   */
   #unlessLost(place: Place | undefined): Place | undefined {
     const isLost =
       place !== undefined && fileOf(place) === undefined && this.#segments.sizes().get(place.segment) === 0
@@ -516,21 +552,25 @@ class SegmentedChunkStore implements FileChunkStore {
     )
   }
 
-  /** Writes continue meanwhile, so the disk syncs some frames while others arrive. */
+  /**
+   * Starts a checkpoint in the background. Writes continue meanwhile, so the disk syncs some frames while others
+   * arrive.
+   */
   #startCheckpoint(): void {
     if (this.#isCheckpointing) return
     this.#isCheckpointing = true
     const over = (): void => {
       this.#isCheckpointing = false
     }
-    // After a failure the next write starts another one, and callers that wait get the error.
+    // A failure is ignored here. The next write starts another checkpoint, and callers that wait for it get the error.
     this.#checkpoint(() => this.#isUnindexedFull()).then(over, over)
   }
 
   #checkpoint(isWanted: () => boolean = () => true): Promise<void> {
     return this.#enqueue(async () => {
       if (!isWanted()) return
-      // A chunk may get a later record meanwhile, which this sync does not cover.
+      // The entries are copied before the sync, because a chunk may meanwhile get a newer record that this sync does
+      // not cover.
       const before = [...this.#unindexed]
       const end = await this.#segments.sync()
       this.#checkpoints++
@@ -555,7 +595,10 @@ class SegmentedChunkStore implements FileChunkStore {
     })
   }
 
-  /** Protects the chunks from the call on; the caller must decide in the same turn of the event loop. */
+  /**
+   * Removes chunks from the index. From this call on, look-ups of these chunks wait for the removal. The caller must
+   * have decided that they are unused in the same turn of the event loop.
+   */
   async #forget(entries: readonly Entry[]): Promise<void> {
     const ids = entries.map(([id]) => id)
     const done = this.#enqueue(async () => {
@@ -604,5 +647,8 @@ class SegmentedChunkStore implements FileChunkStore {
 const isBefore = (a: Position, b: Position): boolean =>
   a.segment < b.segment || (a.segment === b.segment && a.offset < b.offset)
 
-/** A caller that asks for one batch of chunks after the other would keep the event loop from all other work. */
+/**
+ * Returns an empty result after yielding to the event loop. Otherwise a caller that asks for one batch of chunks after
+ * another would starve all other work.
+ */
 const nothingLookedUp = (): Promise<never[]> => setImmediate([])

@@ -1,12 +1,12 @@
 /**
- * Encrypts stored frames (decision 6): AES-256-GCM with one nonce and one tag for each frame, under a key
- * derived from a key file. Frames are decrypted when they are read, so no other file knows of it.
+ * Encrypts stored frames (decision 6): AES-256-GCM with one nonce and one tag for each frame, under a key derived from
+ * a key file. Frames are decrypted when they are read, so other code is unaware of the encryption.
  *
  *   payload = 12 bytes nonce, ciphertext, 16 bytes tag; the frame's header is authenticated with it
  *
  * Nonces are random. A counter or the frame's position would repeat: a torn tail is overwritten, and a folder may be
  * restored from a backup. A nonce that is used twice reveals both frames. Among 2^32 random nonces two are equal with a
- * chance of 2^-33 (NIST SP 800-38D, 8.3, allows that many); a store of 100 TiB has a tenth of them.
+ * chance of 2^-33 (NIST SP 800-38D, 8.3, allows that many); a store of 100 TiB has a tenth as many frames.
  *
  * Each header has 24 bits that identify the frame's key and reveal nothing about it.
  */
@@ -16,13 +16,13 @@ import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 
 export type FrameKey = {
-  /** 1..2^24-1. */
+  /** The key's identifier in frame headers, from 1 to 2^24-1. */
   readonly id: number
   readonly key: Uint8Array
 }
 
 export type FrameKeys = {
-  /** Encrypts new frames; undefined: they are stored in plain. */
+  /** The key that encrypts new frames, or `undefined` if they are stored unencrypted. */
   readonly writing: FrameKey | undefined
   readonly byId: ReadonlyMap<number, FrameKey>
 }
@@ -32,14 +32,17 @@ export const NO_KEYS: FrameKeys = { writing: undefined, byId: new Map() }
 const SECRET_BYTES = 32
 const NONCE_BYTES = 12
 const TAG_BYTES = 16
-/** Additional size of an encrypted frame. */
+/** The number of bytes that encryption adds to a frame. */
 export const SEALED_BYTES = NONCE_BYTES + TAG_BYTES
-/** Stands in the list of key files for: do not encrypt new frames. */
+/** The entry in the list of key files that means that new frames are not encrypted. */
 export const PLAIN = 'plain'
-/** 64 hexadecimal digits and a line end. */
+/** The largest size of a key file: 64 hexadecimal digits and a line end. */
 const FILE_BYTES_MAX = 66
 
-/** The first key encrypts, unless it is `plain`; the others only decrypt. Fails with KEY_FILE for an invalid file. */
+/**
+ * Reads the key files. The first key encrypts new frames, unless the first entry is `plain`. The other keys only
+ * decrypt. Fails with KEY_FILE for an invalid file.
+ */
 export async function readFrameKeys(files: readonly string[]): Promise<Outcome<FrameKeys>> {
   const keys: FrameKey[] = []
   for (const path of files) {
@@ -51,7 +54,7 @@ export async function readFrameKeys(files: readonly string[]): Promise<Outcome<F
   return ok(frameKeys(keys, files[0] !== PLAIN))
 }
 
-/** `encrypts`: use the first key for new frames. */
+/** Builds a set of keys. If `encrypts` is set, the first key encrypts new frames. */
 export const frameKeys = (keys: readonly FrameKey[], encrypts = true): FrameKeys => ({
   writing: encrypts ? keys[0] : undefined,
   byId: new Map(keys.map((key) => [key.id, key])),
@@ -92,7 +95,7 @@ function secretIn(bytes: Buffer): Uint8Array | undefined {
 
 export const keyName = (id: number): string => id.toString(16).padStart(6, '0')
 
-/** Encrypts a frame; returns the payload in parts. `about` is authenticated with it. */
+/** Encrypts a frame, and returns the nonce, the ciphertext and the tag. `about` is the additional authenticated data. */
 export function sealFrame({ key }: FrameKey, about: Uint8Array, frame: Uint8Array): Uint8Array[] {
   const nonce = randomFillSync(Buffer.allocUnsafe(NONCE_BYTES))
   const cipher = createCipheriv('aes-256-gcm', key, nonce)
@@ -102,7 +105,7 @@ export function sealFrame({ key }: FrameKey, about: Uint8Array, frame: Uint8Arra
   return [nonce, text, cipher.getAuthTag()]
 }
 
-/** Decrypts a frame into a new buffer; undefined when the payload or `about` changed, or the key is wrong. */
+/** Decrypts a frame into a new buffer. Returns `undefined` if the payload or `about` has changed, or the key is wrong. */
 export function openFrame({ key }: FrameKey, about: Uint8Array, payload: Uint8Array): Uint8Array | undefined {
   if (payload.length < SEALED_BYTES) return undefined
   const end = payload.length - TAG_BYTES

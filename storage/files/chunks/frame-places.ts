@@ -1,13 +1,14 @@
 /**
- * Where the frames of an image are in the chunk store's segments, for another process that reads them (../bases/base-writer.ts).
- * One record of 48 bytes for each chunk with content, in their order:
+ * Encodes where the frames of an image are in the chunk store's segments, for another process that reads them
+ * (../bases/base-writer.ts). There is one record of 48 bytes for each chunk with content, in their order:
  *
  *   u32 index, segment, offset, frameBytes; 32 bytes chunk id
  *
- * For a chunk in a held file the segment is 0, the offset that file's number, and `frameBytes` the position in blocks of 4 KiB. A patch
- * follows the records of its chain, the end first; they have the index 2^32 - 1.
+ * For a chunk in a held file the segment is 0, the offset that file's number, and `frameBytes` the position in blocks
+ * of 4 KiB. A patch's record is preceded by the records of its chain, starting with the deepest base. These records
+ * have the index 2^32 - 1.
  *
- * A collection of garbage may move a frame while the records are made. Then the reader misses a segment, and asks again.
+ * Garbage collection may move a frame while the records are made. Then the reader misses a segment, and asks again.
  */
 import { setImmediate } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -27,20 +28,23 @@ const RECORD_BYTES = 16 + HASH_BYTES
 const IN_CHAIN = 2 ** 32 - 1
 export const IN_FILE = 0
 export const POSITION_BYTES = 4_096
-/** Ids looked up at once: a few milliseconds. */
+/** The number of ids in one look-up, which takes a few milliseconds. */
 const LOOKUP_IDS = 1_024
 
 export type FramePlace = Omit<Place, 'chunkBytes' | 'link'> & {
   readonly index: number
   readonly id: ChunkId
-  /** What a patch is applied to. */
+  /** For a patch, the frames to which it is applied, starting with the deepest base. */
   readonly chain: readonly FramePlace[]
 }
 
 type Wanted = { readonly index: number; readonly id: ChunkId }
 
 /**
+ * Yields the encoded locations of an image's chunks.
+ *
  * @param which `present` leaves out the missing chunks of an image that is still being fetched.
+ *
  * @throws GodwitError CHUNK_MISSING
  */
 export async function* placesOf(
@@ -69,7 +73,7 @@ export async function* placesOf(
   }
 }
 
-/** The chunks with content, LOOKUP_IDS at a time. */
+/** Yields the chunks that are not all zeros, LOOKUP_IDS at a time. */
 async function* chunksOf(manifest: Manifest): AsyncGenerator<Wanted[]> {
   const count = chunkCount(manifest)
   const wanted: Wanted[] = []
@@ -97,16 +101,19 @@ function record(index: number, id: ChunkId, place: Place): Buffer {
   return bytes
 }
 
-/** The records as they arrive. A terabyte of data has 192 MiB of them, an image of usual size a few MiB. */
+/**
+ * Collects the location records as they arrive. They take 192 MiB for a terabyte of data, and a few MiB for an image of
+ * usual size.
+ */
 export class FramePlaces {
   readonly #records: Buffer
   #bytes = 0
-  /** By the number of a patch's record, those of its chain. */
+  /** The records of each patch's chain, keyed by the number of the patch's own record. */
   readonly #chains = new Map<number, Buffer>()
-  /** Of a chunk whose own record has not arrived whole. */
+  /** The bytes received so far for a chunk whose own record is still incomplete. */
   #rest: Buffer = Buffer.alloc(0)
 
-  /** @param count Number of chunks with content. */
+  /** @param count The number of chunks that are not all zeros. */
   constructor(count: number) {
     this.#records = Buffer.alloc(count * RECORD_BYTES)
   }
@@ -123,7 +130,7 @@ export class FramePlaces {
     this.#rest = all.subarray(first)
   }
 
-  /** Number of complete records. */
+  /** The number of complete records. */
   get count(): number {
     return Math.floor(this.#bytes / RECORD_BYTES)
   }
@@ -138,7 +145,10 @@ export class FramePlaces {
     return placeIn(this.#records, record, chain)
   }
 
-  /** Undefined for a chunk of zeros; 'unknown' if its record may still arrive. */
+  /**
+   * Returns the location of the chunk at `index`, `undefined` for a chunk of zeros, or 'unknown' if its record may
+   * still arrive.
+   */
   find(index: number): FramePlace | undefined | 'unknown' {
     let [low, high] = [0, this.count]
     while (low < high) {

@@ -11,13 +11,14 @@
  * - The index names the copy of a frame, and the copy is on disk, before the original is unlinked. So a crash leaves
  *   both or the copy. If a failed sync loses copies, the index still names the originals, which are copied again.
  *   Forgotten chunks are removed from the index, synced, before the file is unlinked: the index names no missing file.
- * - The chunks of a victim are taken from the index, not from the file, so a header that changed on disk hides none.
+ * - The chunks of a victim are taken from the index, not from the file, so a header that changed on disk hides no
+ *   chunk.
  * - Chunks that are used while the collection runs are kept (storage/images/chunks-in-use.ts). The decision to forget
  *   chunks and the list on which other callers wait (`forgetting`) are made in one turn of the event loop, so no caller
  *   is told that the store has a chunk that is then removed.
  *
- * Bounds: VICTIM_CHUNKS_MAX places in memory, one frame at a time, `bytesPerSecondMax` copied. The index is read once
- * to count, once for patches, and once for each VICTIM_CHUNKS_MAX chunks of victims and orphans.
+ * Bounds: VICTIM_CHUNKS_MAX chunk locations in memory, one frame at a time, `bytesPerSecondMax` copied. The index is
+ * read once to count, once for patches, and once for each VICTIM_CHUNKS_MAX chunks of victims and orphans.
  */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
@@ -44,7 +45,7 @@ import {
 } from './segment-frame.ts'
 import type { Segments } from './segments.ts'
 
-/** The parts of the chunk store that a collection and a merge use. */
+/** The parts of the chunk store that garbage collection and merges use. */
 export type CollectionPorts = {
   readonly segments: Omit<Segments, 'append' | 'close' | 'sync'>
   readonly index: Pick<ChunkIndex, 'mayHave' | 'page' | 'places'>
@@ -53,11 +54,14 @@ export type CollectionPorts = {
   readonly files: HeldFiles
   readonly damage: Pick<ChunkDamage, 'forgetUnused' | 'noteBadPlace' | 'noteBadRecord' | 'remainsIds'>
   readonly checkpoint: () => Promise<void>
-  /** A checkpoint that also fails if records were lost since the hold was taken. */
+  /** Makes a checkpoint, and also fails if records were lost since the hold was taken. */
   readonly sync: (hold: Hold) => Promise<void>
   readonly places: (ids: readonly ChunkId[]) => Promise<(Place | undefined)[]>
   readonly placeOf: (id: ChunkId) => Promise<Place | undefined>
-  /** Gives a chunk the record that `decide` returns for its present one. Other callers who look it up or write it wait meanwhile. */
+  /**
+   * Replaces a chunk's record with the record that `decide` returns, given the current location. Other callers that
+   * look up or write the chunk wait meanwhile.
+   */
   readonly replace: (
     id: ChunkId,
     decide: (place: Place | undefined) => NewRecord | undefined,
@@ -68,25 +72,29 @@ export type CollectionPorts = {
 }
 
 const PAGE = 1_024
-/** Places of victims held in memory: 10 MiB, about 25 segments. */
+/** The most chunk locations of victim segments that are held in memory: 10 MiB, or about 25 segments. */
 const VICTIM_CHUNKS_MAX = 64 * 1024
 /**
- * Chunks removed from the index in one synced batch: 150 KiB of LevelDB's log. A lookup
- * that comes meanwhile waits until the batch is written.
+ * The number of chunks removed from the index in one synced batch: 150 KiB of LevelDB's log. A lookup that comes
+ * meanwhile waits until the batch is written.
  */
 const FORGET_MAX = 4_096
-/** Chunks that are copied out of an orphan before their room is given back: 16 MiB. */
+/** The number of chunks (16 MiB) that are copied out of a deleted disk's file before their space in that file is freed. */
 const EVACUATED_MAX = 64
-/** A patch on a base that only patches need is stored whole beyond this share, so such bases add at most as much. */
+/**
+ * If only patches need a base, a patch on it may take at most this share of the whole frame. Otherwise the chunk is
+ * stored whole, so such bases add at most this share.
+ */
 const UNUSED_BASE_SHARE = 0.25
 
 /**
- * Returns the failure of `mark`, if it fails.
+ * Runs one garbage collection. If `mark` fails, its failure is returned.
  *
  * @throws GodwitError CANCELLED when it is cancelled or the store is closed, DISK_FULL, IO
  */
 export async function collect(given: CollectionPorts, collection: Collection): Promise<Outcome<Collected>> {
-  // Work in a pool that hangs is given up, and must not go on with this mark when the pool returns.
+  // This flag stops work that was abandoned because its pool hung. That work must not continue with an outdated set of
+  // marked chunks when the pool returns.
   let isOver = false
   const store: CollectionPorts = {
     ...given,
@@ -103,14 +111,15 @@ export async function collect(given: CollectionPorts, collection: Collection): P
       marked.value,
       limitRate(collection.bytesPerSecondMax, () => store.isStopped()),
     )
-    // Before the checkpoint, so that the index has all references to them.
+    // Orphans (files of deleted disks) are listed before the checkpoint, so that the index has all references to them.
     const orphans = await store.files.orphans()
     await store.checkpoint()
     const isDry = collection.dryRun === true
     if (!isDry) await store.damage.forgetUnused(marked.value)
     await keepBases(store, marked.value, isDry ? undefined : (...chain) => sweep.rebase(...chain))
     if (isDry) return ok(await sweep.garbage(orphans))
-    // A patch whose new record was lost needs its earlier bases again.
+    // The collection must stop if the new record of a rebased patch was lost, because that patch then needs its old
+    // bases again.
     if (store.index.mayHave('linked')) await store.sync(hold)
     for (const orphan of orphans)
       await store.files
@@ -134,9 +143,10 @@ export async function collect(given: CollectionPorts, collection: Collection): P
 }
 
 /**
- * Adds the remains of damaged chunks, and the bases of patches in use, to `marked`.
+ * Adds to `marked` the chunks that hold the readable bytes of damaged chunks, and the bases of patches in use.
  *
- * @param rebase Is asked to put a patch on a base further down its chain, past patches that only it needs.
+ * @param rebase A function that moves a patch onto a base further down its chain, skipping patches that nothing else
+ * needs.
  */
 export async function keepBases(
   store: CollectionPorts,
@@ -172,7 +182,7 @@ export async function* entriesIn({ index, isStopped }: CollectionPorts): AsyncGe
 
 const cancelled = (): GodwitError => new GodwitError({ code: 'CANCELLED', what: 'the collection of garbage' })
 
-/** What follows may give room back. */
+/** Rethrows every error except a full disk, because the later steps of the collection may free space. */
 function unlessDiskFull(error: unknown): void {
   if (failureOf(error).code !== 'DISK_FULL') throw error
 }
@@ -216,14 +226,17 @@ class Sweep {
     return { chunks, bytes: Object.values(pools).reduce((sum, each) => sum + each.unusedBytes, 0), pools }
   }
 
-  /** On a full disk the patch keeps its chain. */
+  /** Rewrites a patch against `base`. If the disk is full, the patch keeps its current chain. */
   async rebase(patch: Entry, base: ChunkId, isBaseUsed: boolean): Promise<void> {
     const record = await this.#store.chains.recordOn(patch, base, isBaseUsed ? 1 : UNUSED_BASE_SHARE)
     if (record === undefined) return
     await this.#rewrite(patch, record).catch(unlessDiskFull)
   }
 
-  /** Gives back the room of unused chunks. Those of an overlay are copied out, because it keeps its base from being merged. */
+  /**
+   * Frees the space of unused chunks in a deleted disk's file. If the file is an overlay, its used chunks are copied
+   * out too, because an overlay keeps its base from being merged.
+   */
   async empty(orphan: Orphan, renews: boolean): Promise<void> {
     const { files } = this.#store
     if (files.overlaysOn(orphan).length > 0 || !files.has(orphan.number)) return
@@ -242,7 +255,7 @@ class Sweep {
         )
       else
         for (let at = 0; at < kept.length; at += EVACUATED_MAX) {
-          // A base may come from a larger disk.
+          // Copying out of a base stops when the store runs out of space, because the base may be on a larger disk.
           if (orphan.under === undefined && !(await this.#store.segments.hasRoom())) return
           const some = kept.slice(at, at + EVACUATED_MAX)
           await this.#clear(some, (used) => this.#copyAll(used, (each) => this.#evacuate(each)))
@@ -255,7 +268,8 @@ class Sweep {
       from = next
     }
     if (isNeeded) return
-    // The view of a confined QEMU keeps a file that was deleted.
+    // The file is emptied before it is deleted, because the file system view of a confined QEMU keeps a deleted file
+    // alive.
     if (isEvacuated) await punchAround(orphan, [], 0, Infinity)
     await files.remove(orphan)
   }
@@ -265,7 +279,10 @@ class Sweep {
     for (const { bytes, number } of before) this.#removedBytes += bytes - (after.get(number) ?? 0)
   }
 
-  /** The chunks of a file from a position on, ascending. `next`: where those begin that are left out. */
+  /**
+   * Returns a batch of the file's chunks from the position `from` on, in ascending order. `next` is the position at
+   * which the next batch begins.
+   */
   async #entriesAt({ number }: Orphan, from: number): Promise<{ entries: Entry[]; next: number }> {
     const entries: Entry[] = []
     let next = Infinity
@@ -281,19 +298,19 @@ class Sweep {
   async #evacuate(entry: Entry): Promise<void> {
     const [id, { chunkBytes }] = entry
     const frame = await this.#store.chains.read(id)
-    // Its pool has gone away, which is no damage.
+    // A missing chunk here means that its pool has become unavailable, which is not damage.
     if (frame === 'missing') throw cancelled()
     if (frame === undefined) await this.#store.damage.noteBadRecord(...entry)
     else await this.#rewrite(entry, { frame, chunkBytes })
   }
 
-  /** Ordered by the bytes in use, the smallest first. */
+  /** Returns the segments to clean, starting with the segment that has the fewest bytes in use. */
   async victims({ liveMax, renew = false }: Collection): Promise<Victim[]> {
     const kept = new Map<number, { keptBytes: number; chunks: number }>()
     const unusedPatches: Entry[] = []
     for await (const entry of entriesIn(this.#store)) {
       const [id, { segment, frameBytes }] = entry
-      // They go before their bases, so that a broken chain means damage.
+      // Unused patches are removed before their bases, so that a broken chain always means damage.
       if (baseOf(entry[1]) !== undefined && !this.#isUsed(id) && unusedPatches.push(entry) === FORGET_MAX)
         await this.#clear(unusedPatches.splice(0), async () => {})
       const count = kept.get(segment) ?? { keptBytes: 0, chunks: 0 }
@@ -346,12 +363,12 @@ class Sweep {
         continue
       }
       await save([...used])
-      // Others may have been used meanwhile, so all of them are checked again.
+      // More chunks may have come into use during `save`, so all remaining chunks are checked again.
       rest = rest.filter((each) => !used.has(each))
     }
   }
 
-  /** Resolves when the index names none of these records. */
+  /** Copies the chunks, and repeats that until the index names none of their old records. */
   async #copyAll(entries: readonly Entry[], copy: (entry: Entry) => Promise<void>): Promise<void> {
     for (let rest = entries; rest.length > 0;) {
       for (const each of rest) {
@@ -367,14 +384,14 @@ class Sweep {
   async #copy(entry: Entry): Promise<void> {
     const [id, place] = entry
     const { chunkBytes, link } = place
-    // The index has all of a reference.
+    // A reference into a file has no frame to read, because the index holds all of it.
     const frame = fileOf(place) === undefined ? await this.#store.segments.read(id, place) : new Uint8Array(0)
     // A frame that changed on disk is as good as missing: its chunk can be fetched again.
     if (frame === undefined) await this.#store.damage.noteBadRecord(id, place)
     else await this.#rewrite(entry, { frame, chunkBytes, ...(link && { link }) })
   }
 
-  /** Unless the chunk has got another record meanwhile. */
+  /** Gives a chunk a new record, unless its record has changed meanwhile. */
   async #rewrite([id, place]: Entry, record: NewRecord): Promise<void> {
     await this.#store.replace(id, (now) => (isSamePlace(now, place) ? record : undefined))
     const bytes =

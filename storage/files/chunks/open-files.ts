@@ -5,12 +5,15 @@ import { readAround } from '../system/bad-sectors.ts'
 export type OpenFiles = {
   /** Fills `buffer`, with zeros for a bad sector and past the file's end. @returns Whether the file exists. */
   read(number: number, buffer: Uint8Array, position: number): Promise<boolean>
-  /** The file was deleted: current reads finish, later ones open it again. */
+  /** Drops a deleted file from the cache. Reads in progress finish, and later reads try to open the file again. */
   forget(number: number): Promise<void>
   close(): Promise<void>
 }
 
-/** A process may open 1,024 files by default. Sixteen segments are 4 GiB of frames. */
+/**
+ * The most files that are kept open, out of the 1,024 that a process may open by default. Sixteen segments hold 4 GiB
+ * of frames.
+ */
 const FILES_MAX = 16
 
 type Entry = { readonly file: Promise<FileHandle>; uses: number; isForgotten: boolean }
@@ -33,7 +36,7 @@ export function openFiles(pathOf: (number: number) => string): OpenFiles {
   }
   const use = (number: number): Entry => {
     const entry = entries.get(number) ?? openEntry(number)
-    // Most recently used last.
+    // Inserting the entry again moves it to the end of the map, where the most recently used entries are.
     entries.delete(number)
     entries.set(number, entry)
     entry.uses++
@@ -69,7 +72,7 @@ export function openFiles(pathOf: (number: number) => string): OpenFiles {
   }
 }
 
-/** Ignores a file that could not be opened. */
+/** Closes an entry's file, unless the file could not be opened. */
 const closeForgotten = ({ file }: Entry): Promise<void> =>
   file.then(
     (opened) => opened.close(),

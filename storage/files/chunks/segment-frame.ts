@@ -12,7 +12,7 @@
  *   u8 1, u32 wholeBytes, 32 bytes id of the base       the frame is a patch (storage/images/patch.ts)
  *   u8 2, u32 wholeBytes, u32 file, u48 position, zeros the frame is empty: the chunk is in a held file (../in-place/held-files.ts)
  *
- * Of several records of one chunk the last one counts.
+ * If a chunk has several records, the last record counts.
  */
 import { crc32 } from 'node:zlib'
 import type { ChunkId } from '../../../protocols/ids.ts'
@@ -20,19 +20,19 @@ import { CHUNK_BYTES_MAX, CHUNK_FRAME_SLACK } from '../../../protocols/limits.ts
 import { type FrameKey, type FrameKeys, openFrame, SEALED_BYTES, sealFrame } from './frame-keys.ts'
 
 export const HEADER_BYTES = 52
-/** The part of a header with the version and the key. */
+/** The size of the header's first part, which contains the version and the key id. */
 export const HEAD_BYTES = 8
 const MAGIC = 0x47574346
 const PLAIN = 1
 const ENCRYPTED = 2
-/** Added to the version of a record with a link. */
+/** The number that is added to a record's version if the record has a link. */
 const LINKED = 2
 export const LINK_BYTES = 37
 const [PATCH, REFERENCE] = [1, 2]
-/** Size of the header before the CRC. */
+/** The size of the header before the CRC. */
 const ABOUT_BYTES = HEADER_BYTES - 4
 
-/** Location of a frame: `offset` of its header, `frameBytes` of its payload. */
+/** The location of a frame in a segment. `offset` is that of its header, and `frameBytes` is the size of its payload. */
 export type Place = {
   readonly segment: number
   readonly offset: number
@@ -41,7 +41,10 @@ export type Place = {
   readonly link?: Link
 }
 
-/** Where the rest of a chunk is. `wholeBytes`: about the size of its whole frame. */
+/**
+ * A pointer to the rest of a chunk: a patch's base, or a position in a disk's file. `wholeBytes` is roughly the size
+ * that the chunk would have as a whole frame.
+ */
 export type Link = { readonly wholeBytes: number } & (
   | { readonly base: ChunkId }
   | { readonly file: number; readonly position: number }
@@ -53,7 +56,7 @@ export const baseOf = (place: Place | undefined): ChunkId | undefined =>
 export const fileOf = (place: Place | undefined): number | undefined =>
   place?.link !== undefined && 'file' in place.link ? place.link.file : undefined
 
-/** In its held file; 0 for other records. */
+/** Returns the position in its file that a reference points to, or 0 for other records. */
 export const positionOf = ({ link }: Place): number =>
   link !== undefined && 'file' in link ? link.position : 0
 
@@ -81,12 +84,12 @@ export type Position = { readonly segment: number; readonly offset: number }
 
 export type Header = {
   readonly id: ChunkId
-  /** 0: not encrypted. */
+  /** The id of the encryption key, or 0 if the frame is not encrypted. */
   readonly key: number
   readonly frameBytes: number
   readonly chunkBytes: number
   readonly crc: number
-  /** 0 without a link. */
+  /** The size of the record's link, or 0 if it has none. */
   readonly linkBytes: number
 }
 
@@ -112,7 +115,10 @@ export function encodeRecord(
   return [header, ...payload]
 }
 
-/** Key of a record, from its first bytes: 0 if it is not encrypted, undefined if the bytes are no header. */
+/**
+ * Returns the key id from a record's first bytes: 0 if the record is not encrypted, and `undefined` if the bytes are
+ * not a header.
+ */
 export function keyIn(head: Buffer): number | undefined {
   if (head.length < HEAD_BYTES || head.readUInt32BE(0) !== MAGIC) return undefined
   const [version, key] = [head.readUInt8(4), head.readUIntBE(5, 3)]
@@ -120,7 +126,7 @@ export function keyIn(head: Buffer): number | undefined {
   return version === expected || version === expected + LINKED ? key : undefined
 }
 
-/** Undefined for bytes that cannot be a header. Does not check the CRC. */
+/** Decodes a record's header without checking the CRC. Returns `undefined` for bytes that cannot be a header. */
 export function decodeHeader(bytes: Buffer): Header | undefined {
   const key = keyIn(bytes)
   if (key === undefined || bytes.length < HEADER_BYTES) return undefined
@@ -140,7 +146,10 @@ export function decodeHeader(bytes: Buffer): Header | undefined {
   }
 }
 
-/** The frame of a record; undefined when the record is damaged, belongs to another chunk, or needs a missing key. */
+/**
+ * Returns the frame of a record, or `undefined` if the record is damaged, belongs to another chunk, or needs a missing
+ * key.
+ */
 export function frameIn(record: Buffer, id: ChunkId, keys: FrameKeys): Uint8Array | undefined {
   const header = decodeHeader(record)
   if (header === undefined || header.id !== id) return undefined

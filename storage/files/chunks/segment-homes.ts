@@ -1,6 +1,7 @@
 /**
- * Segments in pools (node/drivers/common/pools.ts). Each has a symbolic link under its usual name, so readers need not know, and a store
- * changes its pool a segment at a time: a collection copies those that are elsewhere.
+ * Places segments in storage pools (node/drivers/common/pools.ts). Each such segment has a symbolic link under its
+ * usual name, so readers need not know about pools. A store moves to another pool one segment at a time: garbage
+ * collection copies the segments that are outside the new pool.
  *
  *   chunks/segments/00000007.segment ─▶ ../../pools/<name>/00000007.segment
  *
@@ -13,11 +14,11 @@ import { syncFolder } from '../system/durable.ts'
 import { ALWAYS_THERE, type Mount } from '../system/mount.ts'
 
 export type StorePools = {
-  /** Has a link to each pool, by its name. */
+  /** The folder that has a symbolic link to each pool, named after the pool. */
   readonly folder: string
-  /** The pool for new segments; undefined for the store's own folder. */
+  /** The pool for new segments, or `undefined` for the store's own folder. */
   readonly next: string | undefined
-  /** Is asked for each pool that the store uses. Undefined for one that was given up. */
+  /** Returns a pool's mount, or `undefined` if the pool was given up. It is called for each pool that the store uses. */
   use(name: string): Mount | undefined
 }
 
@@ -27,19 +28,19 @@ export const pathOf = (folder: string, segment: number): string =>
   join(folder, `${String(segment).padStart(8, '0')}.segment`)
 
 export class SegmentHomes {
-  /** Of the links. */
+  /** The store's own segment folder, which has the symbolic links to segments in pools. */
   readonly folder: string
-  /** Where new segments go. */
+  /** The folder in which new segments are created. */
   readonly home: string
-  /** Is away while any pool with segments is. */
+  /** The combined mount of all pools with segments. It is unavailable while any of these pools is. */
   readonly mount: Mount
-  /** Ascending, as they were found. */
+  /** The numbers of the segments that were found when the store was opened, in ascending order. */
   readonly numbers: number[]
   /** The folder of each segment that is in a pool. */
   readonly #homes: Map<number, string>
   readonly #givenUp: ReadonlySet<string>
 
-  /** Reads nothing in a pool. */
+  /** Finds the segments and their pools from the symbolic links alone, without reading from any pool. */
   static async find(folder: string, pools?: StorePools): Promise<SegmentHomes> {
     await mkdir(folder, { recursive: true })
     const homes = new Map<number, string>()
@@ -76,7 +77,10 @@ export class SegmentHomes {
     this.mount = [...mounts.values()].flatMap((mount) => mount ?? []).reduce(both, ALWAYS_THERE)
   }
 
-  /** Once the pools are present. Segments of one that was given up become empty, so that their numbers are not used again. */
+  /**
+   * Reconciles the links with the files in the pools. Call it once the pools are present. Segments of a pool that was
+   * given up become empty files, so that their numbers are not reused.
+   */
   async tidy(): Promise<void> {
     const names = new Map<string, ReadonlySet<string>>()
     for (const home of new Set(this.#homes.values())) names.set(home, new Set(await this.#namesIn(home)))
@@ -90,12 +94,16 @@ export class SegmentHomes {
       await syncFolder(this.folder)
       this.#homes.delete(segment)
     }
-    // A crash came between a file and its link.
+    // A segment without a link is left from a crash between the operations on the file and on its link, so it is
+    // deleted.
     for (const name of this.home === this.folder ? [] : await readdir(this.home))
       if (NAME.test(name) && !this.#isKnown(Number.parseInt(name))) await rm(join(this.home, name))
   }
 
-  /** A pool that cannot be read is not empty. */
+  /**
+   * Lists the files in a pool. A pool that cannot be read causes an error, and counts as empty only if it is missing
+   * and was given up.
+   */
   #namesIn(home: string): Promise<string[]> {
     return readdir(home).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT' || !this.#givenUp.has(home)) throw error
@@ -120,7 +128,7 @@ export class SegmentHomes {
     return (this.#homes.get(segment) ?? this.folder) !== this.home
   }
 
-  /** An empty segment, whose name is synced. */
+  /** Creates an empty segment, and syncs its directory entry. */
   async create(segment: number): Promise<FileHandle> {
     const [path, link] = [pathOf(this.home, segment), pathOf(this.folder, segment)]
     if (path !== link || this.#homes.has(segment)) await this.remove(segment)
@@ -128,7 +136,7 @@ export class SegmentHomes {
     try {
       await syncFolder(this.home)
       if (path === link) return file
-      // The folder of the chunks may be a link itself.
+      // The relative link is computed from real paths, because the chunks' folder may itself be a symbolic link.
       const target = pathOf(join(await realpath(dirname(this.home)), basename(this.home)), segment)
       await symlink(relative(await realpath(this.folder), target), link)
       this.#homes.set(segment, this.home)

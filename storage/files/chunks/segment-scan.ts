@@ -14,8 +14,8 @@ import {
 } from './segment-frame.ts'
 
 /**
- * Calls `found` for every sound frame after `from`. Returns the end of the last one; what follows is a torn tail, to be
- * cut off the last segment. Skips a damaged frame if sound ones follow.
+ * Calls `found` for every valid frame after `from`, and returns the end of the last valid frame. Anything after that is
+ * a torn tail, to be cut off the last segment. A damaged frame is skipped if valid frames follow.
  */
 export async function scanSegment(
   file: FileHandle,
@@ -50,7 +50,10 @@ export async function scanSegment(
   return end
 }
 
-/** Key of a segment's records; 0 for none, undefined for an empty segment or a damaged header. */
+/**
+ * Returns the key id of a segment's records: 0 if they are unencrypted, and `undefined` for an empty segment or a
+ * damaged header.
+ */
 export async function keyOfSegment(path: string, { byId }: FrameKeys): Promise<number | undefined> {
   const file = await open(path, 'r')
   try {

@@ -21,25 +21,31 @@ import { pathOf, type SegmentHomes } from './segment-homes.ts'
 import { keyOfSegment, scanSegment } from './segment-scan.ts'
 
 export type Segments = {
-  /** Resolves when the kernel has the frame. Rejects when the disk is full; then nothing of the frame remains. */
+  /**
+   * Appends a frame, and resolves when the kernel has it. If the disk is full, the promise rejects and nothing of the
+   * frame remains.
+   */
   append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place>
-  /** Undefined when the frame is missing, changed on disk or in a bad sector. */
+  /** Reads a frame. Returns `undefined` if the frame is missing, has changed on disk, or is in a bad sector. */
   read(id: ChunkId, place: Place): Promise<Uint8Array | undefined>
-  /** Resolves with the end of what is on disk, when all earlier appends are. Rejects when some of them were lost. */
+  /**
+   * Syncs all earlier appends, and returns the position up to which data is on disk. Rejects if some of these appends
+   * were lost.
+   */
   sync(): Promise<Position>
-  /** Size of every segment. */
+  /** Returns the size of every segment, keyed by its number. */
   sizes(): ReadonlyMap<number, number>
-  /** Size of the whole frame of the chunk at a place. */
+  /** Returns the size that the chunk at this location has as a whole, unencrypted frame. */
   frameBytes(place: Place): number
-  /** Size that a new frame takes on disk. */
+  /** Returns the size that a new frame takes on disk. */
   recordBytes(frame: Uint8Array): number
-  /** Whether the segment is encrypted with another key than new frames, or with none. */
+  /** Returns whether the segment's encryption key, or lack of one, differs from that of new frames. */
   isOutdated(segment: number): boolean
-  /** Whether it is in another pool than new ones. */
+  /** Returns whether the segment is outside the pool in which new segments are created. */
   isMisplaced(segment: number): boolean
-  /** Undefined in the data folder. */
+  /** Returns the name of the segment's pool, or `undefined` if the segment is in the data folder. */
   poolOf(segment: number): string | undefined
-  /** Whether more than the reserve is free where new segments go. */
+  /** Returns whether the disk for new segments has more free space than the reserve. */
   hasRoom(): Promise<boolean>
   /** Starts a new segment and resolves with its number; earlier ones do not change any more. */
   seal(): Promise<number>
@@ -48,7 +54,7 @@ export type Segments = {
   close(): Promise<void>
 }
 
-/** Size of one write: later frames wait for it. */
+/** The size limit of one write, which bounds how long later frames wait. */
 const WRITE_BYTES_MAX = 8 * 1024 * 1024
 
 /**
@@ -57,7 +63,10 @@ const WRITE_BYTES_MAX = 8 * 1024 * 1024
  */
 const SYNC_AHEAD_BYTES = 2 * 1024 * 1024
 
-/** Segments whose headers are read at once when a store is opened: a terabyte has thousands. */
+/**
+ * The number of segments whose headers are read concurrently when a store is opened. A terabyte has thousands of
+ * segments.
+ */
 const PARALLEL_READS = 64
 
 type QueuedFrame = {
@@ -74,10 +83,10 @@ type SealCall = { readonly resolve: (segment: number) => void; readonly reject: 
 export type SegmentsOptions = {
   readonly segmentBytesMax?: number
   readonly keys?: FrameKeys
-  /** Called for each frame after this position. */
+  /** The position from which the segments are scanned. `found` is called for each frame after it. */
   readonly from: Position
   readonly found: (id: ChunkId, place: Place) => void
-  /** The last segment was cut at this position, because later appends could not be synced. */
+  /** Reports that the last segment was truncated at `from`, because later appends could not be synced. */
   readonly lost: (from: Position, why: unknown) => void
   /** Replaces `datasync` in tests. */
   readonly datasync?: Datasync
@@ -85,7 +94,10 @@ export type SegmentsOptions = {
 
 type Datasync = (file: FileHandle) => Promise<void>
 
-/** While a pool is away its segments are opened at the first call that finds it present. @throws GodwitError as `openSegments`. */
+/**
+ * Opens the segments. If a pool is unavailable, opening is deferred until `ready` is called with the pool present.
+ * @throws GodwitError as `openSegments`.
+ */
 export async function segmentsIn(
   homes: SegmentHomes,
   opening: SegmentsOptions,
@@ -162,7 +174,7 @@ async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Prom
       await file.close()
     }
   }
-  // A segment has one key, so with another key the next frame starts a new one.
+  // All frames of a segment have the same key, so a new segment starts if the key, or the pool, has changed.
   const hasOtherKey = keyed.get(end.segment) !== (frameKeys.writing?.id ?? 0)
   if (end.offset > 0 && (hasOtherKey || homes.isMisplaced(end.segment)))
     end = { segment: end.segment + 1, offset: 0 }
@@ -171,7 +183,10 @@ async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Prom
   return new SegmentFiles(homes, end, { sizes, keyed, keys: frameKeys, segmentBytesMax, lost, datasync })
 }
 
-/** Room is freed in whole segments. So on a small file system a segment has at most half the size of the reserve. */
+/**
+ * Returns the segment size for a file system of `totalBytes`. Space is freed in whole segments, so on a small file
+ * system a segment has at most half the size of the reserve.
+ */
 export const segmentBytesFor = (totalBytes: number): number =>
   Math.max(1024 ** 2, Math.min(SEGMENT_BYTES_MAX, ((totalBytes || Infinity) * DISK_RESERVE_SHARE) / 2))
 
@@ -179,31 +194,34 @@ class SegmentFiles implements Segments {
   readonly #homes: SegmentHomes
   readonly #segmentBytesMax: number
   readonly #keys: FrameKeys
-  /** Key of each segment's records; 0 for none. Missing for a segment with a damaged header. */
+  /** The key id of each segment's records, or 0 if they are unencrypted. A segment with a damaged header has no entry. */
   readonly #keyed: Map<number, number>
   readonly #files: OpenFiles
   readonly #lost: SegmentsOptions['lost']
   readonly #datasync: Datasync
   #end: Position
-  /** End of the synced part of the last segment. */
+  /** The end of the synced part of the last segment. */
   #synced: number
-  /** Number of failed syncs, and the reason of the last one. */
+  /** The number of failed syncs, and the error of the last of them. */
   #losses = 0
   #lossReason: unknown
-  /** One sync at a time: with two, the kernel would report a failure to only one of them. */
+  /**
+   * The queue that runs one sync at a time. With two concurrent syncs, the kernel would report a failure to only one of
+   * them.
+   */
   #syncing: Promise<unknown> = Promise.resolve()
   #isSyncingAhead = false
-  /** Highest segment number that was ever used or intended. */
+  /** The highest segment number that was ever used, including numbers whose file could not be created. */
   #highest: number
   #writer: FileHandle | undefined
-  /** A failed write may have left bytes after the end. */
+  /** Whether a failed write or sync may have left bytes after `#end`. */
   #isTorn = false
   #waiting: QueuedFrame[] = []
   #writing: Promise<void> | undefined
   readonly #sizes: Map<number, number>
   /** Calls of `seal` that wait for the next segment. */
   #sealCalls: SealCall[] = []
-  /** The next write must start a new segment. */
+  /** Whether the next write must start a new segment. */
   #mustStartNext = false
 
   constructor(
@@ -244,7 +262,8 @@ class SegmentFiles implements Segments {
     const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
     const record = Buffer.from(buffer, 0, byteLength)
     const exists = await this.#files.read(segment, record, offset)
-    // It takes some seconds until a pool counts as away.
+    // A segment that is missing in its pool is an I/O error and not damage, because it takes some seconds until a pool
+    // counts as unavailable.
     if (!exists && this.#homes.isInPool(segment))
       throw new GodwitError({
         code: 'IO',
@@ -252,7 +271,7 @@ class SegmentFiles implements Segments {
         why: 'it is missing in its pool',
       })
     const frame = exists ? frameIn(record, id, this.#keys) : undefined
-    // A decrypted frame is in a buffer of its own.
+    // The borrowed buffer is returned unless the frame uses it. A decrypted frame has a buffer of its own.
     if (frame?.buffer !== buffer) giveBack(record)
     return frame
   }
@@ -317,7 +336,10 @@ class SegmentFiles implements Segments {
   async #drain(): Promise<void> {
     // Frames that arrive in the same turn of the event loop go into one write.
     await new Promise(setImmediate)
-    /** Number of losses at the last attempt to cut. A failed cut is repeated before the next write. */
+    /**
+     * The number of failed syncs at the last attempt to truncate the segment. A failed truncation is retried before the
+     * next write.
+     */
     let cut = 0
     while (this.#waiting.length > 0 || this.#sealCalls.length > 0 || this.#losses > cut) {
       cut = this.#losses
@@ -361,7 +383,8 @@ class SegmentFiles implements Segments {
         await this.#cut(file).catch(() => {})
         throw namingFullDisk(error, this.#homes.folder)
       }
-      // Otherwise the segment was given up during the write, so the frames are written again to the next one.
+      // If a sync failed during the write, the segment was abandoned, so the frames are written again to the next
+      // segment.
       if (losses === this.#losses) break
     }
     let { segment, offset } = this.#end
@@ -377,7 +400,7 @@ class SegmentFiles implements Segments {
     if (!this.#isSyncingAhead && offset - this.#synced >= SYNC_AHEAD_BYTES) void this.#syncAhead()
   }
 
-  /** A failure is reported to `lost`, like that of any other sync. */
+  /** Syncs the last segment in the background. A failure is reported to `lost`, like that of any other sync. */
   async #syncAhead(): Promise<void> {
     this.#isSyncingAhead = true
     await this.#syncLast().catch(() => {})
@@ -391,7 +414,7 @@ class SegmentFiles implements Segments {
     if (this.#writer !== undefined && !isLeft) return this.#writer
     await this.#syncLast()
     const left = this.#writer
-    // A number is used once, even if its file name could not be synced.
+    // A segment number is never reused, even if its directory entry could not be synced.
     const end = isLeft ? { segment: ++this.#highest, offset: 0 } : this.#end
     const file =
       end.offset === 0
@@ -411,7 +434,7 @@ class SegmentFiles implements Segments {
     const [file, losses, { segment, offset }] = [this.#writer, this.#losses, this.#end]
     if (file === undefined || offset === this.#synced) return
     const synced = this.#syncing.then(async () => {
-      // The previous sync may have covered it.
+      // The sync is skipped if the previous sync has already covered this offset.
       const isDue = losses === this.#losses && segment === this.#end.segment && offset > this.#synced
       if (isDue) await this.#datasync(file)
     })
@@ -433,7 +456,8 @@ class SegmentFiles implements Segments {
     this.#isTorn = true
     this.#mustStartNext = true
     this.#lost(this.#end, why)
-    // Cut at once: otherwise the next start would find these frames, and its sync would prove nothing.
+    // The segment is truncated at once. Otherwise the next start would find the unsynced frames, and its sync would
+    // succeed without writing them.
     this.#writing ??= this.#drain()
   }
 
@@ -453,7 +477,7 @@ async function writeAll(file: FileHandle, buffers: readonly Uint8Array[], positi
   }
 }
 
-/** The rest of `buffers` after their first `bytes` bytes. */
+/** Returns the rest of `buffers` after their first `bytes` bytes. */
 function restAfter(buffers: readonly Uint8Array[], bytes: number): Uint8Array[] {
   let skip = bytes
   const first = buffers.findIndex((buffer) => {

@@ -1,4 +1,7 @@
-/** Unpacks a container from a file: an OCI archive, one of `docker save`, or a root file system as tar or squashfs. */
+/**
+ * Unpacks a container from a file: an OCI archive, an archive from `docker save`, or a root file system as tar or
+ * squashfs.
+ */
 import { chmod, lstat, mkdir, open, readdir, readFile } from 'node:fs/promises'
 import { EntryCheck, isSquashfs } from '../../images/container-archives.ts'
 import type { ContainerTerms } from '../../images/container-source.ts'
@@ -16,7 +19,10 @@ import { digestOf, findManifest, OWN_ARCH, readBlob, type Unpacked, unpackLayers
 import { readInside, systemIn } from './tree.ts'
 import { PASSED_FILE, type Workspace } from './workspace.ts'
 
-/** `confirm` throws if the stream, read to its end, is not what the operator meant. */
+/**
+ * An archive to unpack. Call `confirm` after reading the whole stream: it throws if the content is not what the
+ * operator asked for.
+ */
 export type Archive = { readonly stream: ByteStream; readonly confirm: () => Promise<void> }
 
 const [TAR, FILES] = ['archive.tar', 'files']
@@ -44,7 +50,7 @@ export async function unpackArchive(
     return unpackSaved(work, terms)
   await work.remove(TAR, 'squashfs')
   if (!isSystem && top.includes('index.json')) return unpackOci(work, terms)
-  // Incus has its metadata beside this folder.
+  // An Incus image has its root file system in `rootfs`, with metadata beside that folder.
   const root = isSystem ? FILES : `${FILES}/rootfs`
   if (!(await lstat(work.path(root)).catch(() => undefined))?.isDirectory())
     throw refusal('it is an archive with neither the image of a container nor a root file system in it')
@@ -53,7 +59,10 @@ export async function unpackArchive(
   return { root, run, digest: (squashed ?? copied).digest }
 }
 
-/** The kernel never sees a file system from outside. */
+/**
+ * Converts a squashfs image to tar in an unprivileged process, so that the kernel never mounts an untrusted file
+ * system.
+ */
 const asTar = (work: Workspace, fd: number): Parts =>
   work.output(['sqfs2tar', PASSED_FILE], { fd, isUnprivileged: true })
 
@@ -68,7 +77,10 @@ async function unpackOci(work: Workspace, { arch, tag }: ContainerTerms): Promis
   return { ...(await unpackLayers(work, blobs, manifest, arch)), digest }
 }
 
-/** Such an archive has no digest of a registry. That of its configuration is what Docker shows as the image's id. */
+/**
+ * Unpacks an archive from `docker save`. Such an archive has no registry digest, so the result has the digest of its
+ * configuration, which Docker shows as the image's id.
+ */
 async function unpackSaved(work: Workspace, { arch, tag }: ContainerTerms): Promise<Unpacked> {
   const number = savedImageTagged(await documentIn(work, 'manifest.json'), tag)
   await work.remove(FILES)

@@ -1,4 +1,7 @@
-/** Copies a tar archive into the workspace, and checks each entry as it passes. Programs only get such copies. */
+/**
+ * Copies a tar archive into the workspace, and checks each entry as it passes. External programs are given only these
+ * checked copies.
+ */
 import { createHash } from 'node:crypto'
 import { open } from 'node:fs/promises'
 import { CONTAINER_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -13,9 +16,11 @@ import type { Workspace } from './workspace.ts'
 export type Copy = { readonly digest: string; readonly size: number }
 
 /**
- * A device of the archive becomes /dev/null in the copy, so that no disk or memory of this host ever has a name in the workspace.
+ * Copies and checks a tar archive. A device node in the archive becomes /dev/null in the copy, so that no node for a
+ * disk or the memory of this host ever appears in the workspace.
  *
- * @param needsEnd Without a digest, only the blocks at its end show that an archive is whole.
+ * @param needsEnd Whether the end-of-archive blocks are required. Without a digest, only they show that an archive is
+ * complete.
  */
 export async function copyTar(
   work: Workspace,
@@ -34,7 +39,8 @@ export async function copyTar(
       if (isUnusualDevice(next.value)) devices.push(next.value.start - BLOCK_BYTES)
     }
     if (needsEnd && !next.value.hasEnd) throw refusal(CUT_SHORT)
-    // A header that was overwritten with zeros looks like the end.
+    // The bytes after the end are checked too, because a header that was overwritten with zeros looks like the end of
+    // the archive.
     let bytes = 0
     for await (const part of stream.take()) {
       bytes += part.length
@@ -51,10 +57,13 @@ export async function copyTar(
   return copied
 }
 
-/** Programs fill an archive up to a record, usually of 10 KiB. */
+/** The most padding that is accepted after the end of an archive. Tar programs pad to a whole record, usually of 10 KiB. */
 const FILLING_BYTES_MAX = 16 * 1024 ** 2
 
-/** @param read Takes all of the stream. */
+/**
+ * Copies a stream to a file in the workspace, and returns its digest and size. @param read A function that inspects the
+ * stream, and must consume all of it.
+ */
 export async function copy(
   work: Workspace,
   parts: Parts,
