@@ -1,6 +1,7 @@
 /**
- * The source's half of a move m (design.md, sections 3 and 8). The modes differ in what happens to the guest's memory: in a live or
- * warm move it crosses while the guest runs (node/drivers/guest-transfer.ts), in a cold one the guest is shut down.
+ * The source's half of a move m (design.md, sections 3 and 8). The modes differ in what happens to the guest's memory:
+ * in a live or warm move it crosses while the guest runs (node/drivers/guest-transfer.ts), in a cold one the guest is
+ * shut down.
  *
  * Invariant (simulator/checkers/one-owner.ts): a guest runs on at most one host. Once `promise` is synced the source
  * runs the guest again only on the committed cancel of m; the destination runs it only on the committed take. Both are
@@ -13,11 +14,12 @@
  *                                         ▼  │                  │ failed   │                             ▼
  *                                       updating ◀──────────────┴──────────┘   refused, deadline, operator: cancelling ─▶ cancelled
  *
- * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After `copying` the
- * guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of its memory, which saves the pause
- * a round trip; if that part is lost, the move is cancelled. Outside of the operator's hours, and before its turn among
- * several, the move is `waiting` after the rounds, and goes on with `updating`. It also goes back there if the hours end before the pause.
- * Until then operators may start, stop and pause the guest: the shell holds the move back until their command has ended.
+ * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After
+ * `copying` the guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of
+ * its memory, which saves the pause a round trip; if that part is lost, the move is cancelled. Outside the operator's
+ * time window, or before its turn in a batch of moves, the move is `waiting` after the rounds, and continues with
+ * `updating`. It also returns to `waiting` if the window closes before the pause. Until then operators may start, stop
+ * and pause the guest: the caller of this state machine holds the move back until their command has ended.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
@@ -56,73 +58,112 @@ export type Phase =
   | 'done'
   | 'cancelled'
 
-/** `wanted` follows the VM's record while `isPreparing`; the shell sets it before each event. */
+/**
+ * The state of a move at its source. While `isPreparing`, the caller copies `wanted` from the VM's record before each
+ * event.
+ */
 export type Source = Costs &
   VmRecord & {
     readonly m: string
     readonly vm: string
     readonly scope: 'site' | 'mesh'
-    /** Site the VM leaves. */
+    /** The site that the VM leaves. */
     readonly from: string
     readonly epoch: readonly [number, number, number, number]
-    /** Images from which the disks were made, which the destination fetches first. None if a capture has to come first. */
+    /**
+     * The images from which the disks were made, which the destination fetches first. The list is empty if the disks
+     * must be captured first.
+     */
     readonly base: DiskState
-    /** Limit for the destination's downloads. */
+    /** The rate limit for the destination's downloads. */
     readonly bytesPerSecond?: number | undefined
-    /** What runs guests on this host; undefined when it cannot send running ones. Set by the shell before each event. */
+    /**
+     * The engine that runs guests on this host, or undefined if it cannot migrate running guests. The caller sets it
+     * before each event.
+     */
     engine?: Engine | undefined
     /** The move is withdrawn after this time without progress. */
     readonly timeoutMs: number
-    /** Undefined for a move that an earlier version began: the destination tells them. */
+    /**
+     * The options of the move. If an older release began the move, they are undefined until the destination reports
+     * them.
+     */
     wishes?: MoveOptions | undefined
-    /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the shell before each event. */
+    /**
+     * Whether `wishes.window`, `wishes.after` and the commands in progress allow the cutover at this time. The caller
+     * sets it before each event.
+     */
     mayCutOver?: boolean | undefined
-    /** The site whose budget is used up, if the move crosses its link; set by the shell before each event. */
+    /**
+     * The site whose traffic budget is used up, if the move crosses that site's link. The caller sets it before each
+     * event.
+     */
     spent?: string | undefined
-    /** Set by the shell before each event, like the next two. */
+    /** The guest's current state. The caller sets `guest`, `machine` and `limit` before each event. */
     guest: GuestState
-    /** The spec of the machine that runs, where a change waits for the guest's next start. */
+    /** The spec of the running machine, if a change to the VM's spec is pending until the guest's next start. */
     machine?: string | undefined
     limit?: Known['limit']
-    /** To the destination. */
+    /** The round-trip time to the destination. */
     rttMs?: number | undefined
-    /** What the destination has said in `seeded`. `isOutdated`: of a guest with another CPU. */
+    /**
+     * The destination's answer from its `seeded` message. `isOutdated` means that the guest's CPU has changed since
+     * that answer.
+     */
     answer: (Pick<Known, 'answered' | 'keepsRest'> & { readonly isOutdated?: true }) | undefined
-    /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
+    /**
+     * The reason why the guest must be off during the move, or empty if it can keep running. It is undefined until the
+     * destination has answered.
+     */
     whyCold: string | undefined
-    /** How the guest is to arrive. */
+    /** The power state in which the guest must arrive, if it is paused, asleep or off. */
     rest: Rest | undefined
     /** The spec of the machine that the destination was told to make. */
     readied?: string | undefined
-    /** Number of the newest attempt to carry the running guest. The first one is higher than any before a restart. */
+    /**
+     * The number of the latest attempt to migrate the running guest. After a restart, the numbers begin above all
+     * earlier numbers.
+     */
     attempt: number
-    /** Attempts that have failed. */
+    /** The number of failed attempts. An attempt whose pause would have been too long counts as a fraction. */
     failures: number
-    /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
+    /**
+     * Whether the guest is held on this host and all its memory was sent. After a restart, the value is recovered from
+     * the promise.
+     */
     isMemorySent: boolean
-    /** `images` were captured after the guest's end, by this process. */
+    /** Whether this process captured `images` after the guest had stopped. */
     isFinal?: boolean | undefined
-    /** The destination accepts an offer while the last of the memory is in flight. */
+    /** Whether the destination accepts an offer while the last of the memory is still in flight. */
     mayOfferEarly?: boolean | undefined
-    /** Nothing on this host speaks against QEMU's own stream; set by the shell before each event. */
+    /**
+     * Whether this host allows the memory to go through QEMU's own migration stream. The caller sets it before each
+     * event.
+     */
     mayBeDirect?: boolean | undefined
-    /** Of this attempt. */
+    /** The destination's address for QEMU's own migration stream in the current attempt. */
     direct?: DirectAddress | undefined
-    /** The destination has not confirmed the last of the memory yet. */
+    /** Whether the destination has yet to acknowledge the last of the memory. */
     isInFlight?: boolean | undefined
     memory: MemoryProgress
-    /** What earlier attempts have sent of the memory. */
+    /** The bytes on the wire that earlier attempts spent on the guest's memory. */
     earlierWireBytes: number
     phase: Phase
-    /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
+    /**
+     * The images that the destination fetches while the guest runs: first `base`, then the capture of each pre-copy
+     * round.
+     */
     seeds: DiskState
     /** When the capture of `seeds` began. */
     roundBeganMs?: number | undefined
-    /** Number of `seeds`. */
+    /** The number of the pre-copy round to which `seeds` belong. */
     round: number
     /** This host has restarted, so it does not know yet which images the destination has (`renumberRound`). */
     hasLostRounds?: boolean
-    /** What the destination has received before this round, and in the one before. */
+    /**
+     * The total bytes that the destination had received when this round began. `lastRoundBytes` is the size of the
+     * previous round alone.
+     */
     receivedBytes: number
     lastRoundBytes: number
     /** The disks as they were when the guest had stopped. */
@@ -130,28 +171,31 @@ export type Source = Costs &
     /** Phase that the destination reported. */
     remotePhase: string
     readonly downtime: Downtime
-    /** The destination has reported the guest as it should be there. */
+    /** Whether the destination has reported that the guest has reached its intended power state there. */
     isConfirmed: boolean
     /** The destination received the guest's memory, lost it, and booted the guest. */
     hasLostMemory: boolean
     /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
     takenAtMs: number
     takenIn?: number | undefined
-    /** Why the guest did not start at the destination, as that reported it. */
+    /** The destination's reason why the guest did not start there. */
     startFailure: string
     why: string
     failure: Failure | undefined
-    /** The destination could not fetch the disks this time, and would try again. */
+    /** Whether the destination refused only because it could not fetch the disks this time, so that a retry may succeed. */
     mayRepeat?: boolean | undefined
     /** The work on disks, at either end, for which this phase waits. */
     work?: DiskWork | undefined
     /** Time of the last progress. */
     progressMs: number
-    /** Set by the shell before each event. */
+    /** The current time. The caller sets it before each event. */
     nowMs: number
-    /** Generation of the owning group, as this host knows it; set by the shell before each event. */
+    /** The generation of the group that owns the VM, as this host knows it. The caller sets it before each event. */
     generation?: number | undefined
-    /** The only generation of this move's offers, as the synced promise names it; 0 when it names none. */
+    /**
+     * The generation in the promise on disk, or 0 if the promise names none. This move makes offers only in that
+     * generation.
+     */
     promisedIn?: number | undefined
   }
 
@@ -163,38 +207,41 @@ export type SourceEvent =
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'stopped' }
   | { readonly kind: 'captured'; readonly images: DiskState }
-  /** `generation`: the one that the promise names now. */
+  /** The promise is synced to disk, and names `generation`. */
   | { readonly kind: 'promised'; readonly generation?: number }
-  /** The guest is held here, and has been paused for this time. With `isInFlight`, `acknowledged` or `failed` follows. */
+  /**
+   * All memory was sent, and the guest has been held for `pausedMs`. With `isInFlight`, a `memory-acknowledged` or
+   * `failed` event follows.
+   */
   | { readonly kind: 'memory-sent'; readonly pausedMs: number; readonly isInFlight?: boolean }
   /** The destination has confirmed the last of the memory. */
   | { readonly kind: 'memory-acknowledged' }
-  /** An attempt has paused the guest for this long, and it runs here again. */
+  /** An abandoned attempt paused the guest for `pausedMs`, and the guest runs on this host again. */
   | { readonly kind: 'paused'; readonly pausedMs: number }
-  /** The shell has set another `guest`. */
+  /** The caller has changed `Source.guest`. */
   | { readonly kind: 'guest-changed' }
-  /** Memory crosses. */
+  /** More of the guest's memory has been sent. */
   | { readonly kind: 'memory-progress'; readonly memory: MemoryProgress }
-  /** What an action on the guest has failed with. */
+  /** An action on the guest has failed. */
   | { readonly kind: 'failed'; readonly failure: Failure }
-  /** The outcome of m in the owning log. */
+  /** The owning group's log has committed the take or the cancel of this move. */
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled'; readonly why: string }
-  /** The owning log has had m, and now has a later move of the VM instead. */
+  /** In the owning group's log, a later move of the VM has replaced this move. */
   | { readonly kind: 'superseded' }
   | { readonly kind: 'cancel'; readonly why: string }
-  /** As `cancel`, for a failure that another attempt would meet again. */
+  /** Cancels the move because of a failure that another attempt would meet again. */
   | { readonly kind: 'abort'; readonly failure: Failure }
-  /** `work`: of this host on the VM's disks. */
+  /** The periodic timer. `work` is the progress of this host's current work on the VM's disks. */
   | { readonly kind: 'tick'; readonly work?: DiskWork | undefined }
 
 type Step = 'reserve' | 'intend' | 'mark'
 
 export type MemoryProgress = {
-  /** On the link so far. */
+  /** The bytes sent on the link so far. */
   readonly wireBytes: number
-  /** Of the guest's memory so far, with pages that were sent again. */
+  /** The bytes of guest memory sent so far, including pages that were sent again. */
   readonly memoryBytes: number
-  /** What QEMU has sent, and still expects to send. */
+  /** The bytes that QEMU has sent plus the bytes that it still expects to send. */
   readonly totalBytes: number
 }
 const NO_MEMORY: MemoryProgress = { wireBytes: 0, memoryBytes: 0, totalBytes: 0 }
@@ -202,34 +249,46 @@ const NO_MEMORY: MemoryProgress = { wireBytes: 0, memoryBytes: 0, totalBytes: 0 
 export type SourceEffect =
   | { readonly kind: 'propose'; readonly step: Step | 'cancel' }
   | { readonly kind: 'send'; readonly message: Message }
-  /** `update` captures the disks while the guest runs, `capture` after its end. `carry` sends its memory. */
+  /** Acts on the guest. `update` captures its disks while it runs, and `capture` does so after it has stopped. */
   | { readonly kind: 'guest'; readonly action: 'stop' | 'update' | 'capture' | 'send-memory' }
-  /** Ends `carry`: the guest runs on here. */
+  /** Aborts `send-memory`, so that the guest keeps running on this host. */
   | { readonly kind: 'recall' }
-  /** Images that this move has made, and needs no more. */
+  /** Deletes images that this move has made and has finished with. */
   | { readonly kind: 'discard'; readonly images: DiskState }
   | { readonly kind: 'promise'; readonly images: DiskState }
-  /** m is cancelled: the promise is void, and the guest may run here again. */
+  /** The move is cancelled, so the promise is void and the guest may run on this host again. */
   | { readonly kind: 'resume' }
-  /** m is taken: the grant and the disks here are no longer needed. */
+  /** The destination has taken the VM, so this host releases its grant and its disks. */
   | { readonly kind: 'release' }
 
-/** After as many failures to carry a running guest the reason is not a passing one. */
+/** The number of failed attempts at live migration after which the cause counts as permanent, and the move is cancelled. */
 const FAILURES_MAX = 3
-/** As many pauses that were too long: with the rounds between them they take some minutes. */
+/**
+ * The most attempts that may fail because their pause would be too long. With the rounds between them, they take some
+ * minutes.
+ */
 const PAUSES_MAX = 12
-/** A guest that is held at both ends waits no longer for the take: its clients notice. */
+/**
+ * The timeout for the take while the guest is paused at both ends. It is short, because the guest's clients notice the
+ * pause.
+ */
 const HELD_MS = 10_000
 
 /** How long the guest may take to run at the destination after the take. Then the move has failed, though the VM stays there. */
 const CONFIRM_MS = 60_000
-/** The same when the destination has reported why the guest did not start: by then it has tried three times. */
+/**
+ * Replaces CONFIRM_MS once the destination has reported why the guest did not start. Within this time it tries three
+ * times.
+ */
 const FAILING_MS = 10_000
 
-/** A move found in a log or a promise. `images`: this host has promised it. `withdrawn`: why it must be cancelled. */
+/**
+ * A move that was recovered from a log or a promise. `images` is set if this host has written its promise. `withdrawn`
+ * is the reason if the move must be cancelled.
+ */
 export type Resumed = {
   readonly images: DiskState | undefined
-  /** The attempt that carried the running guest, if one did. */
+  /** The number of the attempt that sent the guest's memory, if any attempt did. */
   readonly attempt?: number | undefined
   readonly withdrawn?: string | undefined
   readonly rest?: Rest | undefined
@@ -308,7 +367,7 @@ function phaseOf({ images, withdrawn }: Resumed): Phase {
   return images === undefined ? 'seeding' : 'offering'
 }
 
-/** Advances `source` by one event; returns what the shell must now do, in order. */
+/** Advances `source` by one event, and returns the effects that the caller must carry out, in order. */
 export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
   if (source.guest === 'running' && mayRunHere(source)) endPause(source.downtime, source.nowMs)
   switch (event.kind) {
@@ -349,7 +408,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       if (restOf(source) === undefined) source.downtime.sinceMs ??= source.nowMs - event.pausedMs
       if (source.phase !== 'copying') return []
       Object.assign(source, { isMemorySent: true, images: source.seeds, isInFlight: event.isInFlight })
-      // It may have fallen asleep, or woken up, while its memory crossed.
+      // The guest may have suspended itself, or woken up, while its memory was being sent.
       source.rest = restOf(source)
       return enter(source, 'promising')
 
@@ -393,11 +452,11 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
         const waitMs = source.startFailure === '' ? CONFIRM_MS : FAILING_MS
         if (source.nowMs - source.takenAtMs > waitMs) return endUnconfirmed(source)
       }
-      // What the guest has written meanwhile is sent first.
+      // When the wait ends, another round first sends what the guest has written meanwhile.
       if (source.phase === 'waiting') return source.mayCutOver === false ? [] : enter(source, 'updating')
       if (source.mayCutOver === false && (source.phase === 'readying' || source.phase === 'copying'))
         return [...recall(source), ...enter(source, 'waiting')]
-      // This may last for weeks, so nothing is repeated either.
+      // The wait for a traffic budget may last for weeks, so the move neither times out nor repeats its messages.
       if (waitsForBudget(source)) {
         source.progressMs = source.nowMs
         return []
@@ -420,24 +479,26 @@ function noteWork(source: Source, work: DiskWork | undefined): void {
   source.work = work
 }
 
-/** An action on the guest has failed. */
+/** Handles a failed action on the guest, by retrying or by giving up the move. */
 function fail(source: Source, failure: Failure): SourceEffect[] {
   const { phase } = source
-  // An attempt that was recalled.
+  // In `waiting`, the failure comes from an attempt that the move itself aborted, so it is ignored.
   if (phase === 'waiting') return []
   const isFirst = source.seeds.length === 0 && failure.code === 'BUSY'
   const isLive = phase === 'copying' || (phase === 'updating' && (source.whyCold === '' || isFirst))
-  // What the operator wants rather than a guest that is slowed down.
+  // A refusal is not retried: the operator prefers a failed move to a throttled guest.
   if (isLive && failure.code === 'MOVE_REFUSED') return giveUp(source, failure)
   if (isLive) {
-    // A pause that would have been too long says that the guest was busy, and nothing else.
+    // A pause that would have been too long only shows that the guest was busy, so it counts as a fraction of a
+    // failure.
     const isTooLong = failure.code === 'TIMEOUT' && source.wishes?.pauseMsMax !== undefined
     // If the guest has ended, the next round finds that there is no memory to carry.
     const hasJustEnded = phase === 'copying' && !hasMemory(source.guest)
     if (!hasJustEnded) source.failures += isTooLong ? FAILURES_MAX / PAUSES_MAX : 1
     return source.failures < FAILURES_MAX ? enter(source, 'updating') : giveUp(source, failure)
   }
-  // Its QEMU cannot do the rounds, which only save time.
+  // The guest's QEMU cannot capture disks for pre-copy rounds. The rounds only save time, so the move goes on without
+  // them.
   if (phase === 'updating' && failure.code === 'HYPERVISOR') return cutOver(source)
   return canCancel(source) ? giveUp(source, failure) : []
 }
@@ -449,11 +510,17 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
 export const holdsGuest = ({ phase }: Source): boolean =>
   phase === 'stopping' || phase === 'capturing' || phase === 'copying' || phase === 'promising'
 
-/** Whether the VM is marked, and only its disks were sent so far: the move still takes the guest as it finds it. */
+/**
+ * Returns whether the VM is marked as moving and only its disks were sent so far. In these phases the move still
+ * follows changes of the guest's power state.
+ */
 export const isPreparing = ({ phase }: Source): boolean =>
   phase === 'seeding' || phase === 'updating' || phase === 'waiting'
 
-/** Whether the guest is held or down until the destination has the rest. No budget holds that back. */
+/**
+ * Returns whether the guest is paused or down until the destination has the remaining data. A used-up traffic budget
+ * does not delay that data.
+ */
 export const isGuestWaiting = ({ phase, rest, wanted }: Source): boolean =>
   phase === 'offering' && wanted === 'running' && rest !== 'off'
 
@@ -509,14 +576,15 @@ function request(source: Source): SourceEffect[] {
         },
       ]
     case 'copying':
-      // A guest that has started again since has the changes that waited for that.
+      // A guest that has restarted since `make-ready` has applied its pending spec changes, so it does not match the
+      // destination's machine.
       if (source.guest === 'running' && source.readied !== source.machine)
         return [...recall(source), ...enter(source, 'updating')]
       return [{ kind: 'guest', action: 'send-memory' }]
     case 'promising':
       return [{ kind: 'promise', images }]
     case 'offering':
-    case 'taken': // The destination answers an offer of what it has taken with `running`.
+    case 'taken': // After the take, the destination answers a repeated offer with `running`.
       // After a recovery a cancel depends on the generation of the offer, so the promise on disk must name it first.
       if (source.phase === 'offering' && !isPromiseCurrent(source)) return [{ kind: 'promise', images }]
       return [{ kind: 'send', message: offerOf(source) }]
@@ -530,13 +598,16 @@ function request(source: Source): SourceEffect[] {
 const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
   bytesPerSecond === undefined ? {} : { bytesPerSecond }
 
-/** QEMU's own stream has no rate limit, and does not outlast a cut. After a failure it may be the cause. */
+/**
+ * Allows QEMU's own stream only within a site, without a rate limit and before any failure. That stream cannot be
+ * rate-limited, does not survive a cut link, and may have caused the failure.
+ */
 const directOf = ({ bytesPerSecond, failures, mayBeDirect, scope }: Source): { mayBeDirect?: true } =>
   mayBeDirect === true && scope === 'site' && failures === 0 && bytesPerSecond === undefined
     ? { mayBeDirect }
     : {}
 
-/** What the destination has to know to run the VM. */
+/** Returns the fields that the destination needs to run the VM. */
 function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'offer' }, 'kind'> {
   const { m, vm, scope, from, epoch, readied: spec = source.spec, generation, rest } = source
   const valid = { ...(generation !== undefined && { generation }), ...(rest && { rest }) }
@@ -557,7 +628,8 @@ function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'off
 function offerOf(source: Source): Message {
   const { attempt, images, isMemorySent, isFinal, isInFlight } = source
   const terms = termsOf(source, images)
-  // A message of its own: a peer of an earlier version must not start the VM without its memory.
+  // A hand-over is a separate kind of message, so that a peer of an older release cannot start the VM without its
+  // memory.
   return isMemorySent
     ? { kind: 'hand-over', attempt, ...terms, ...(isInFlight && { isInFlight }) }
     : { kind: 'offer', ...terms, ...(isFinal && { isFinal }) }
@@ -569,7 +641,8 @@ const isPromiseCurrent = ({ promisedIn = 0, generation }: Source): boolean =>
 function enter(source: Source, phase: Phase): SourceEffect[] {
   if (phase === 'stopping') {
     if (hasMemory(source.guest)) source.downtime.sinceMs ??= source.nowMs
-    // A paused guest was resumed for its shutdown, which a restart of this host may have interrupted.
+    // A paused guest is resumed for its shutdown. If a restart of this host interrupts the shutdown, the guest must
+    // still arrive paused.
     const wasPaused = source.rest === 'paused' && source.wishes?.mode === 'cold'
     source.rest = wasPaused ? 'paused' : source.guest === 'asleep' ? undefined : restOf(source)
     source.readied = undefined
@@ -627,7 +700,10 @@ function receive(source: Source, message: Message): SourceEffect[] {
   }
 }
 
-/** By the destination's answer and the guest as it is now. @returns The effects of a refusal; undefined when the move goes on. */
+/**
+ * Decides between a live and a cold move, from the destination's answer and the guest's current state.
+ * @returns The effects of a refusal, or undefined if the move continues.
+ */
 function decideMode(source: Source): SourceEffect[] | undefined {
   const { answer, engine, guest, name, wanted, wishes } = source
   const known: Known = {
@@ -651,7 +727,10 @@ function afterRound(source: Source, round: number | undefined): SourceEffect[] {
   return endRound(source, round) ? cutOver(source) : enter(source, 'updating')
 }
 
-/** The destination has the disks, but for what the guest has written in the last seconds. */
+/**
+ * Starts the cutover, or waits until it is allowed. The destination has the disks by then, except for the guest's last
+ * few seconds of writes.
+ */
 function cutOver(source: Source): SourceEffect[] {
   if (source.mayCutOver === false) return enter(source, 'waiting')
   return (
@@ -702,7 +781,10 @@ function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): So
   return [{ kind: 'release' }]
 }
 
-/** A VM that is wanted running has not arrived before its guest runs. The shell adds the names of the hosts. */
+/**
+ * Ends a move whose destination took the VM but did not report a running guest. That is a failure if the guest should
+ * run. The caller fills in the names of the hosts.
+ */
 function endUnconfirmed(source: Source): SourceEffect[] {
   const { name: vm, rest, startFailure, wanted } = source
   const why = startFailure || `no running guest was reported within ${CONFIRM_MS / 1_000} s`

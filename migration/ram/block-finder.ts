@@ -16,18 +16,24 @@ import {
 import type { ReadBlocks } from './decoder.ts'
 import type { BlockReference, FindBlocks } from './encoder.ts'
 
-/** Of 16 GiB of files: 72 MiB of memory. Further blocks are not found. */
+/** The most blocks in the index. They cover 16 GiB of files and take 72 MiB of memory. Further blocks are not indexed. */
 const BLOCKS_MAX = 2 ** 22
 const IMAGES_MAX = 256
 
 export class BlockIndex {
-  /** Low bits of fingerprints, which suffice, as the blocks are compared; 0: the slot is free. */
+  /**
+   * The low 32 bits of each slot's fingerprint, or 0 in a free slot. These bits suffice, because each match is compared
+   * with the block itself.
+   */
   #prints = new Uint32Array(2 ** 12)
   #blocks = new Uint32Array(2 ** 12)
   #images = new Uint8Array(2 ** 12)
   #size = 0
 
-  /** Adds a part of an image's block list, which begins with block `first`. Of equal blocks the first one stays. */
+  /**
+   * Adds a part of an image's block list, which begins with block `first`. If several blocks are equal, the index keeps
+   * the first.
+   */
   add(image: number, first: number, list: Uint8Array): void {
     assert(image < IMAGES_MAX)
     for (let at = 0; at < list.length / FINGERPRINT_BYTES && this.#size < BLOCKS_MAX; at++) {

@@ -1,6 +1,6 @@
 /**
- * Gives back QEMU's migration stream, byte for byte, from the frames of a MemoryEncoder (encoder.ts). It returns nothing
- * that does not match the checksum, so an error ends the move and never changes a page.
+ * Reconstructs QEMU's migration stream, byte for byte, from the frames of a MemoryEncoder (encoder.ts). It returns
+ * nothing that does not match the checksum, so an error ends the move and never changes a page.
  */
 import { crc32 } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
@@ -11,7 +11,10 @@ import { invalidFrame } from './invalid-frame.ts'
 import { weave } from './layout.ts'
 import { fromDifference, type Versions } from './versions.ts'
 
-/** Reads blocks of images, one after the other, into a new buffer that the caller frees; shorter when an image has no such block. */
+/**
+ * Reads blocks of images, concatenated, into a new buffer that the caller frees. The buffer is shorter if an image
+ * lacks a requested block.
+ */
 export type ReadBlocks = (references: readonly BlockReference[]) => Uint8Array
 
 const PAGES_MAX = Math.floor(FRAME_STREAM_BYTES_MAX / BLOCK_BYTES)
@@ -23,13 +26,13 @@ export class MemoryDecoder {
   #checksum = 0
   #isComplete = false
 
-  /** @param versions as the encoder's */
+  /** @param versions The earlier versions of pages, which must equal the encoder's versions. */
   constructor(read: ReadBlocks, versions: Versions) {
     this.#read = read
     this.#versions = versions
   }
 
-  /** Whether the whole stream has arrived. QEMU accepts one that lacks its end; such a guest must not run. */
+  /** Whether the whole stream has arrived. QEMU accepts a stream that lacks its end, but such a guest must not run. */
   get isComplete(): boolean {
     return this.#isComplete
   }

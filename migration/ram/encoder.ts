@@ -22,7 +22,7 @@ import { PageStream } from './page-stream.ts'
 import { SentPages } from './sent-pages.ts'
 import { toDifference, type Versions } from './versions.ts'
 
-/** The versions that an earlier migration stream has left, in the place of an image. */
+/** A special image number that refers to the page versions left by an earlier migration stream. */
 export const RECALLED = 255
 /** A 4 KiB block of an image that both ends hold. `image` is its number in a list that they have agreed on. */
 export type BlockReference = { readonly image: number; readonly block: number }
@@ -33,29 +33,33 @@ export type BlockReference = { readonly image: number; readonly block: number }
  */
 export type FindBlocks = (pages: Uint8Array) => readonly (BlockReference | undefined)[]
 
-/** A frame ends with the record that reaches this length of the stream; four times as much saves 2 %. */
+/**
+ * A frame ends with the record that brings it to this many bytes of QEMU's stream. Frames four times as large would
+ * save only 2 %.
+ */
 const FRAME_STREAM_BYTES = 960 * 1024
-/** A record is at most a page and a head with a name. */
+/** The most stream bytes in a frame. The last record adds at most a page and a header with a name. */
 export const FRAME_STREAM_BYTES_MAX = FRAME_STREAM_BYTES + BLOCK_BYTES + 512
-// Also when nothing can be compressed.
+// A frame must fit the transport's limit even if nothing can be compressed.
 assert(FRAME_STREAM_BYTES_MAX + 16 * 1024 < FRAME_BYTES_MAX)
 
-/** Each of these is a share of the bytes of some pages. */
+/** Estimates for a sample of pages. Each field is a fraction of the sample's size. */
 export type MemoryShares = {
-  /** This share lies in pages that contain something other than zeros. */
+  /** The fraction of the pages that are not all zeros. */
   readonly used: number
   readonly onWire: number
-  /** If no page is looked up, this share crosses the link in addition to `onWire`. */
+  /** The fraction that would be sent in addition to `onWire` if pages were not looked up among the disks' blocks. */
   readonly savedByLookUps?: number
 }
 
 /**
- * Pages from all over the memory compress less well than the neighbours in a frame. Their compression ratio to this power is that of a
- * move: a tenth less for a Debian server, and the same for pages that do not compress.
+ * Pages from all over the memory compress less well than the neighbours in a frame. A sample's compression ratio,
+ * raised to this power, predicts the ratio of a move: a tenth less for a Debian server, and the same for pages that do
+ * not compress.
  */
 const NEIGHBOURS_EXPONENT = 1.06
 
-/** What sending the memory once would take, of which these pages are a sample. */
+/** Estimates from a sample of pages what it would cost to send the whole memory once. */
 export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
   const zeros = new Uint8Array(BLOCK_BYTES)
   const found = find(pages)
@@ -87,19 +91,20 @@ export class MemoryEncoder {
   readonly #sent: SentPages
   readonly #versions: Versions
   readonly #pages = new ArrayBuffer(FRAME_STREAM_BYTES_MAX)
-  /** Which page of the guest each of them is. */
+  /** The key of the guest page at each position of `#pages`. */
   #keys: number[] = []
   #checksum = 0
-  /** The stream from where the checksum ends. */
+  /** The bytes of the stream that the checksum does not cover yet. */
   #unchecked: Uint8Array[] = []
-  /** How much of the frame is in the checksum. */
+  /** The stream bytes of the current frame that the checksum covers. */
   #checkedBytes = 0
   #frames: Uint8Array[] = []
 
   /**
-   * @param versions Earlier versions of pages, on either end. For a Debian server with 512 MiB, 128 MiB of them turn 37 MiB on the link into
-   *   31: QEMU sends many pages again that have not changed. Those that are there already belong to an earlier migration stream.
-   * @param pack Gets each frame before zstd.
+   * @param versions The earlier versions of pages that both ends keep. QEMU resends many unchanged pages, so for a
+   * Debian server with 512 MiB, 128 MiB of versions reduce the traffic from 37 MiB to 31 MiB. Versions that exist at
+   * the start come from an earlier migration stream.
+   * @param pack Receives each uncompressed frame, and returns the frame to send.
    */
   constructor(find: FindBlocks, versions: Versions, pack: (laid: Uint8Array) => Uint8Array = packFrame) {
     this.#pack = pack
@@ -135,18 +140,18 @@ export class MemoryEncoder {
     this.#unchecked.push(piece)
     this.#stream.feed(piece)
     this.#checkFrame()
-    // The caller may use the piece again, and no more than a part of a record is left.
+    // Copies the remainder, because the caller may reuse the piece. The remainder is at most an incomplete record.
     this.#unchecked = [Buffer.concat(this.#unchecked)]
     return this.#takeFrames()
   }
 
-  /** For when QEMU pauses: nothing but a part of a record waits for more. */
+  /** Ends the current frame early, for when QEMU's output pauses. Only an incomplete record stays buffered. */
   flush(): Uint8Array[] {
     if (this.#layout.streamBytes > 0) this.#seal(false)
     return this.#takeFrames()
   }
 
-  /** QEMU's stream has ended. @returns the last frames */
+  /** Returns the last frames. Call it when QEMU's stream has ended. */
   end(): Uint8Array[] {
     this.#stream.end()
     this.#seal(true)
@@ -178,7 +183,10 @@ export class MemoryEncoder {
     this.#frames.push(this.#pack(layFrame(frame)))
   }
 
-  /** The checksum covers what QEMU sent, not what was understood of it: so it finds errors of this codec as well. */
+  /**
+   * Extends the checksum over the current frame. The checksum covers QEMU's raw bytes and not the parsed records, so it
+   * also catches bugs in this codec.
+   */
   #checkFrame(): void {
     let left = this.#layout.streamBytes - this.#checkedBytes
     this.#checkedBytes += left
@@ -193,7 +201,10 @@ export class MemoryEncoder {
     }
   }
 
-  /** `pages`: what the frame has to contain of them. */
+  /**
+   * Decides where the decoder gets each page from. `pages` in the result are the contents and differences that the
+   * frame must carry.
+   */
   #sourcesOf(keys: readonly number[]): { readonly sources: Source[]; readonly pages: Uint8Array[] } {
     const pages: Uint8Array[] = []
     const found =
@@ -202,7 +213,7 @@ export class MemoryEncoder {
       const reference = found[at]
       const content = new Uint8Array(this.#pages, at * BLOCK_BYTES, BLOCK_BYTES)
       if (reference?.image === RECALLED) {
-        // A page before it in this frame may have taken the slot.
+        // The slot is compared again, because an earlier page of this frame may have overwritten it.
         if (this.#versions.has(reference.block, content)) {
           this.#sent.take(key, reference.block)
           return { kind: SOURCE.SAME, place: reference.block }

@@ -1,11 +1,11 @@
 /**
- * A frame of a guest's memory:
+ * The format of a frame of a guest's memory:
  *
  *   u32 CRC-32 of the stream so far │ u32 length │ zstd, with a checksum, of:
  *     u8 1 when the stream ends here │ u32 length, layout (layout.ts) │ u32 length, sources │ u32 length, bytes │ pages and differences
  *
- * The sources tell for each page where its content comes from: runs of a kind, a count and, except for PLAIN, the signed
- * distance of the first place from the one after the last place of that kind.
+ * The sources tell for each page where its content comes from: runs of a kind, a count and, except for PLAIN, the
+ * signed distance of the run's first slot or block from the end of the previous run of that kind.
  */
 import { constants, zstdCompressSync, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
@@ -13,24 +13,24 @@ import { invalidFrame } from './invalid-frame.ts'
 import { NumberReader, NumberWriter } from './numbers.ts'
 
 export const SOURCE = {
-  /** In this frame. */
+  /** The page's content is in this frame. */
   PLAIN: 0,
-  /** In this frame, and kept in a slot. */
+  /** The page's content is in this frame, and both ends keep it in a version slot. */
   KEPT: 1,
-  /** The difference from the version in a slot is in this frame. The slot then has the page. */
+  /** This frame has the page's XOR with the version in a slot. The new content then replaces that version. */
   CHANGED: 2,
-  /** As the version in a slot. */
+  /** The page equals the version in a slot. */
   SAME: 3,
-  /** A block of image 0; other images follow. */
+  /** The page equals a block of image 0. The kind for image n is `IMAGE + n`. */
   IMAGE: 4,
 } as const
 
-/** Where the content of a page comes from; `place`: a slot or a block. */
+/** Where the content of a page comes from. `place` is the number of a version slot or of an image's block. */
 export type Source = { readonly kind: number; readonly place: number }
 
 export type Frame = {
   readonly isLast: boolean
-  /** Of the stream from its beginning to the end of this frame. */
+  /** The CRC-32 of QEMU's stream from its beginning to the end of this frame. */
   readonly checksum: number
   readonly layout: Uint8Array
   readonly sources: Uint8Array
@@ -38,15 +38,18 @@ export type Frame = {
   readonly pages: Uint8Array
 }
 
-/** Of zstd, unless the link calls for another (migration/live/effort.ts). */
+/** The default zstd level. migration/live/effort.ts may choose another level to suit the link. */
 export const LEVEL = 3
 const HEAD_BYTES = 8
-/** What zstd adds to content that it cannot compress, and zlib's least size of a buffer. */
+/** Extra space in an output buffer. It covers zstd's overhead on incompressible content, and zlib's minimum buffer size. */
 const SPARE_BYTES = 8 * 1024
-/** The part of the stream, and as much again for a layout in which no page follows another. */
+/**
+ * The largest uncompressed frame: its part of the stream, and as much again for the worst layout, in which no pages are
+ * consecutive.
+ */
 const CONTENT_BYTES_MAX = 2 * 1024 * 1024
 
-/** The frame before zstd. `packFrame` completes it, on any thread and in any order. */
+/** Serialises a frame without compressing it. `packFrame` compresses such frames, on any thread and in any order. */
 export function layFrame(
   frame: Omit<Frame, 'pages'> & { readonly pages: readonly Uint8Array[] },
 ): Uint8Array {
@@ -56,17 +59,17 @@ export function layFrame(
   return Buffer.concat([u32(frame.checksum), u32(length), ...parts])
 }
 
-/** Frees `laid`. */
+/** Compresses a frame from `layFrame`, and frees `laid`. */
 export function packFrame(laid: Uint8Array, level = LEVEL): Uint8Array {
   return joinFrame(laid, zstdCompressSync(...packing(laid, level)))
 }
 
-/** What zstd is called with. */
+/** Returns the arguments for compressing a frame with zstd. */
 export function packing(laid: Uint8Array, level: number): [content: Uint8Array, options: ZstdOptions] {
   const content = laid.subarray(HEAD_BYTES)
   const options: ZstdOptions & { readonly pledgedSrcSize: number } = {
     params: { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_checksumFlag]: 1 },
-    // One call of zlib for the whole frame, not one for each 16 KiB.
+    // A buffer of this size lets zlib handle the whole frame in one call, instead of one call for each 16 KiB.
     chunkSize: content.length + SPARE_BYTES,
     // With the size known zstd is a fifth faster. Node passes the option on, but its types lack it.
     pledgedSrcSize: content.length,
@@ -74,7 +77,7 @@ export function packing(laid: Uint8Array, level: number): [content: Uint8Array, 
   return [content, options]
 }
 
-/** The frame, from what zstd has made of it. Frees both. */
+/** Joins the header of `laid` with its compressed content, and frees both inputs. */
 export function joinFrame(laid: Uint8Array, packed: Uint8Array): Uint8Array {
   const frame = Buffer.concat([laid.subarray(0, HEAD_BYTES), packed])
   free(laid)
@@ -88,7 +91,10 @@ function u32(value: number): Buffer {
   return bytes
 }
 
-/** @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are */
+/**
+ * Decompresses and parses a frame.
+ * @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are.
+ */
 export function decodeFrame(encoded: Uint8Array): Frame {
   const head = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)
   if (head.length < HEAD_BYTES) return invalidFrame()
@@ -146,7 +152,10 @@ export function encodeSources(sources: readonly Source[]): Uint8Array {
 const follows = (source: Source | undefined, kind: number, place: number): boolean =>
   source?.kind === kind && (kind === SOURCE.PLAIN || source.place === place)
 
-/** @throws GodwitError FRAME_INVALID, also when there are more than `pagesMax`. */
+/**
+ * Decodes the source of each page in a frame.
+ * @throws GodwitError FRAME_INVALID if the bytes are malformed or describe more than `pagesMax` pages.
+ */
 export function decodeSources(encoded: Uint8Array, pagesMax: number): Source[] {
   const numbers = new NumberReader(encoded)
   const sources: Source[] = []

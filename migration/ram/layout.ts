@@ -1,6 +1,6 @@
 /**
- * The order of a part of QEMU's stream: which records of pages follow each other, and what stands between them. Heads of
- * records follow from it, so a run of pages at successive addresses takes two bytes.
+ * Encodes the layout of a part of QEMU's stream: which records of pages follow each other, and what stands between
+ * them. The records' headers are derived from the layout, so a run of pages at successive addresses takes two bytes.
  *
  *   LayoutWriter: records ─▶ layout + bytes         weave: layout + bytes + pages ─▶ the same part of the stream
  */
@@ -9,15 +9,15 @@ import { invalidFrame } from './invalid-frame.ts'
 import { NumberReader, NumberWriter } from './numbers.ts'
 import { PAGES_MAX, RECORD } from './page-stream.ts'
 
-/** Each is followed by a number. */
+/** The opcodes of a layout. Each opcode is followed by one number, its operand. */
 const STEP = {
-  /** So many bytes from beside the layout. */
+  /** Copies as many bytes as the operand says from the frame's `bytes` section. */
   BYTES: 0,
-  /** The next record names its block; the length of the name, which is beside the layout as well. */
+  /** The next record names its RAM block. The operand is the length of the name, which is in the `bytes` section. */
   BLOCK: 1,
-  /** Signed distance from the page that would be next. */
+  /** Adds the signed operand to the number of the next page. */
   SEEK: 2,
-  /** So many pages, at successive addresses. */
+  /** A run of pages at successive addresses, like PAGES but all zeros. The operand is the number of pages. */
   ZERO_PAGES: 3,
   PAGES: 4,
 } as const
@@ -32,7 +32,7 @@ export class LayoutWriter {
   #nextPage = 0
   #streamBytes = 0
 
-  /** Length of the part of the stream so far. */
+  /** The number of stream bytes that the layout describes so far. */
   get streamBytes(): number {
     return this.#streamBytes
   }
@@ -62,7 +62,7 @@ export class LayoutWriter {
     this.#streamBytes += HEAD_BYTES + BLOCK_BYTES
   }
 
-  /** Returns what was written, and starts anew. */
+  /** Returns what was written, and resets the writer. */
   take(): { readonly layout: Buffer; readonly bytes: Buffer } {
     this.#endRun()
     const taken = { layout: this.#steps.take(), bytes: Buffer.concat(this.#parts) }
@@ -97,9 +97,9 @@ export class LayoutWriter {
 }
 
 /**
- * Puts a part of the stream together.
+ * Rebuilds a part of QEMU's stream from its layout, bytes and pages.
  *
- * @param streamBytesMax More are refused before they take memory.
+ * @param streamBytesMax The longest result. A longer part is refused before it takes memory.
  * @throws GodwitError FRAME_INVALID
  */
 export function weave(

@@ -1,4 +1,4 @@
-/** Whole numbers below 2^53 in as few bytes as they need: seven bits in each, the lowest first (LEB128). */
+/** Encodes whole numbers below 2^53 in as few bytes as they need: seven bits in each, the lowest first (LEB128). */
 import { invalidFrame } from './invalid-frame.ts'
 
 export class NumberWriter {
@@ -12,12 +12,12 @@ export class NumberWriter {
     this.#bytes[this.#length++] = rest
   }
 
-  /** Small numbers of either sign become small ones without. */
+  /** Writes a signed number in zigzag encoding, so that small numbers of either sign take few bytes. */
   putSigned(value: number): void {
     this.put(value < 0 ? -2 * value - 1 : 2 * value)
   }
 
-  /** Returns what was written, and starts anew. */
+  /** Returns what was written, and resets the writer. */
   take(): Buffer {
     const taken = Buffer.from(this.#bytes.subarray(0, this.#length))
     this.#length = 0
@@ -25,7 +25,10 @@ export class NumberWriter {
   }
 }
 
-/** Reads what a NumberWriter wrote. @throws GodwitError FRAME_INVALID at its end, and for a number that is too long. */
+/**
+ * Reads what a NumberWriter wrote. @throws GodwitError FRAME_INVALID when reading past the end, and for a number that
+ * is too long.
+ */
 export class NumberReader {
   readonly #bytes: Uint8Array
   #at = 0

@@ -9,15 +9,15 @@
  *
  *   search ── start of a part ──▶ records ── EOS, or a record of another kind ──▶ search
  *
- * It searches instead of parsing because only QEMU knows how long the state of a device is. So it cannot fail: a section
- * that looks like memory and is none, or a newer format, costs bytes on the link and changes none.
+ * It searches instead of parsing because only QEMU knows how long the state of a device is. So it cannot fail: a
+ * section that only looks like memory, or a newer format, costs extra traffic but does not alter the stream.
  */
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 
-/** Receives the whole stream, in order. Bytes passed to it are valid during the call. */
+/** Receives the whole stream, in order. The bytes passed to a method are valid only during the call. */
 type StreamParts = {
   bytes(part: Uint8Array): void
-  /** The record that follows gives the name of its memory block; the ones after it belong to the same block. */
+  /** Announces that the next record names its RAM block. The records after it belong to the same block. */
   block(name: Uint8Array): void
   zeroPage(page: number): void
   page(page: number, content: Uint8Array): void
@@ -25,18 +25,27 @@ type StreamParts = {
 
 /** Flags of a record, in the lowest bits of its address. */
 export const RECORD = { ZERO: 0x02, PAGE: 0x08, CONTINUE: 0x20 } as const
-/** Address and flags, the length of a name, the name, the fill byte of a page of zeros. */
+/**
+ * The longest header of a record: address and flags, the length of a name, the name, and the fill byte of a page of
+ * zeros.
+ */
 const HEAD_BYTES_MAX = 8 + 1 + 255 + 1
-/** 4 PiB in one memory block: keeps page numbers exact, and finds what is no address. */
+/**
+ * The most pages in one RAM block (4 PiB). The bound keeps page numbers exact, and rejects bytes that are not an
+ * address.
+ */
 export const PAGES_MAX = 2 ** 40
 
 const SECTION = { START: 1, PART: 2, END: 3, FOOTER: 0x7e } as const
 /** Name, instance and version of the memory section, which follow its id. */
 const MEMORY = Buffer.from('\x03ram\0\0\0\0\0\0\0\x04', 'latin1')
 const ID_BYTES = 4
-/** Bytes searched at once. */
+/** The number of bytes that are searched at once. */
 const WINDOW_BYTES = 4_096
-/** The start of a section is one byte longer. */
+/**
+ * The overlap between search windows. It is one byte less than the start of a section, which is thus found even if it
+ * spans two windows.
+ */
 const TAIL_BYTES = ID_BYTES + MEMORY.length
 
 export class PageStream {
@@ -49,7 +58,7 @@ export class PageStream {
   readonly #head = Buffer.alloc(HEAD_BYTES_MAX)
   #headBytes = 0
   #headWanted = 0
-  /** A page that arrives in several pieces. */
+  /** The buffer for a page that arrives in several pieces. */
   readonly #page = Buffer.alloc(BLOCK_BYTES)
   #pageBytes = 0
 
@@ -57,7 +66,7 @@ export class PageStream {
     this.#parts = parts
   }
 
-  /** Pieces may be cut anywhere. */
+  /** Parses the next piece of the stream. The stream may be cut into pieces at any byte. */
   feed(piece: Uint8Array): void {
     for (let at = 0; at < piece.length;) {
       if (this.#state === 'search') at += this.#search(piece.subarray(at, at + WINDOW_BYTES))
@@ -66,7 +75,7 @@ export class PageStream {
     }
   }
 
-  /** The stream has ended, perhaps inside a record. */
+  /** Ends the stream. An incomplete last record is passed on as plain bytes. */
   end(): void {
     if (this.#state === 'search') return
     this.#parts.bytes(this.#head.subarray(0, this.#headBytes))
@@ -137,7 +146,7 @@ export class PageStream {
     if (isNamed) this.#parts.block(this.#head.subarray(9, 9 + (this.#head[8] as number)))
   }
 
-  /** EOS, or a record that is not known. */
+  /** Returns to searching after EOS or an unknown record, whose header is passed on as plain bytes. */
   #leave(): void {
     this.#parts.bytes(this.#head.subarray(0, this.#headBytes))
     this.#state = 'search'
@@ -146,13 +155,16 @@ export class PageStream {
 
 const pageOf = (head: Buffer): number => head.readUInt32BE(0) * 2 ** 20 + (head.readUInt32BE(4) >>> 12)
 
-/** Where the start of the memory section ends. */
+/** Finds the header that starts the memory section, and returns the offset after it. */
 function startOf(window: Buffer): number | undefined {
   const at = window.indexOf(MEMORY, 1 + ID_BYTES)
   return at !== -1 && window[at - ID_BYTES - 1] === SECTION.START ? at + MEMORY.length : undefined
 }
 
-/** Where the records of the next part begin: after the footer of any section, a kind and the id. */
+/**
+ * Returns the offset of the records of the memory section's next part. They follow a section footer, a section kind and
+ * the memory section's id.
+ */
 function partOf(window: Buffer, id: Buffer): number | undefined {
   const before = 1 + ID_BYTES + 1
   for (let at = window.indexOf(id, before); at !== -1; at = window.indexOf(id, at + 1)) {

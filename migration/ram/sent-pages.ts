@@ -1,29 +1,33 @@
 /**
- * Which pages the versions in memory belong to. While there is room, every page gets a slot when it is first sent.
- * Afterwards a page gets one when it is sent again, from the page that was sent longest ago: a guest writes to the same few
- * pages all the time, and those are what is left for the pause.
+ * Assigns the slots of the cache of page versions to guest pages. While slots are free, every page gets a slot when it
+ * is first sent. Afterwards a page gets a slot only when it is sent again, and evicts the least recently sent page. A
+ * guest writes to the same few pages all the time, and those pages are what is left for the pause.
  *
- * After an earlier migration stream the slots have pages already, and it is not known which. A page takes the slot that has its content. Pages are sent
- * in the order of their addresses, so a slot that is passed over has a page that has changed, and is free for another one.
+ * After an earlier migration stream the slots have content already, but it is not known of which pages. A page takes
+ * the slot that has its content. Pages are sent in the order of their addresses, so a slot that is skipped belongs to a
+ * page that has changed, and can be reused.
  */
 import { PAGES_MAX } from './page-stream.ts'
 
-/** QEMU has a memory block for RAM and one for each ROM and video memory. */
+/** The most RAM blocks that are told apart. QEMU has a block for main memory, and one for each ROM and video memory. */
 const BLOCKS_MAX = 1_024
-/** Pages of 16 GiB, in 4 MiB of memory. Pages that share a mark only get a slot sooner or later than they should. */
+/**
+ * The size of the table that marks sent pages. Its 4 MiB cover the pages of 16 GiB. Pages that share an entry only get
+ * a slot sooner or later than they should.
+ */
 const MARKS = 2 ** 22
 
 const markOf = (key: number): number => key % MARKS
 
 export class SentPages {
   readonly #slots: number
-  /** Slots by page, the page that was sent longest ago first. */
+  /** The slot of each page by its key, least recently sent page first. */
   readonly #slotOf = new Map<number, number>()
   /** Slots of an earlier migration stream that no page has taken, in ascending order. */
   readonly #untaken = new Set<number>()
   #unused = 0
   #lastTaken = -1
-  /** 1 for the pages that were sent and have no slot. */
+  /** A flag for each page, which is 1 if the page was sent and has no slot. */
   readonly #withoutSlot = new Uint8Array(MARKS)
   readonly #blocks = new Map<string, number>()
   #block = 0
@@ -32,20 +36,20 @@ export class SentPages {
     this.#slots = slots
   }
 
-  /** The first `count` slots have pages of an earlier migration stream. */
+  /** Records that the first `count` slots hold pages of an earlier migration stream. */
   recall(count: number): void {
     for (let slot = this.#unused; slot < count; slot++) this.#untaken.add(slot)
     this.#unused = count
   }
 
-  /** The page was sent as what the slot has. */
+  /** Assigns a slot of the earlier stream to a page that was sent as a reference to that slot. */
   take(key: number, slot: number): void {
     if (this.#slotOf.has(key) || !this.#untaken.delete(slot)) return
     this.#slotOf.set(key, slot)
     this.#lastTaken = slot
   }
 
-  /** The pages that follow belong to this memory block. */
+  /** Sets the RAM block to which the following pages belong. */
   block(name: Uint8Array): void {
     const key = Buffer.from(name).toString('latin1')
     const known = this.#blocks.get(key) ?? Math.min(this.#blocks.size, BLOCKS_MAX)
@@ -58,7 +62,7 @@ export class SentPages {
     return this.#block * PAGES_MAX + page
   }
 
-  /** The slot with the version that was sent last; the page counts as sent again. */
+  /** Returns the slot with the page's last sent version, and marks the page as most recently sent. */
   versionOf(key: number): number | undefined {
     const slot = this.#slotOf.get(key)
     if (slot === undefined) return undefined
@@ -67,7 +71,7 @@ export class SentPages {
     return slot
   }
 
-  /** A slot for a page that has none; undefined when it gets none yet. */
+  /** Allocates a slot for a page that has none. Returns undefined if the page does not qualify for a slot yet. */
   slotFor(key: number): number | undefined {
     let slot = this.#freeSlot()
     if (slot === undefined) {

@@ -1,15 +1,18 @@
-/** Versions of pages that were sent before, in numbered slots. Both ends hold the same ones, also after the migration stream (migration/live/known-memory.ts). */
+/**
+ * Stores the versions of pages that were sent before, in numbered slots. Both ends hold the same versions, even after
+ * the migration stream has ended (migration/live/known-memory.ts).
+ */
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { invalidFrame } from './invalid-frame.ts'
 
-/** Memory is taken as slots are used, a MiB at a time. */
+/** The number of slots that are allocated together (1 MiB), on first use. */
 const PART_SLOTS = 256
 const WORDS = BLOCK_BYTES / 4
 
 const PACKING = { params: { [constants.ZSTD_c_compressionLevel]: 1 } }
 
-/** Compressed versions, a MiB of them in each part. Threads share them. */
+/** Compressed page versions in buffers that threads can share. Each buffer unpacks to 1 MiB. */
 export type PackedVersions = readonly SharedArrayBuffer[]
 
 export class Versions {
@@ -20,7 +23,7 @@ export class Versions {
     this.slots = Math.floor(bytes / BLOCK_BYTES)
   }
 
-  /** Whether the version in the slot is this page. */
+  /** Returns whether the version in the slot equals `page`. */
   has(slot: number, page: Uint8Array): boolean {
     return Buffer.compare(page, this.bytesAt(slot)) === 0
   }
@@ -44,10 +47,10 @@ export class Versions {
     })
   }
 
-  /** Instead of all that it has. @returns their content, one part after the other */
+  /** Loads compressed versions in place of the current versions, and yields the content of each part. */
   *unpack(packed: PackedVersions): Generator<Uint8Array> {
     for (const [at, part] of packed.entries()) {
-      // zlib takes no shared memory.
+      // The part is copied, because zlib does not accept shared memory.
       const content = zstdDecompressSync(new Uint8Array(part).slice())
       const words = new Int32Array(PART_SLOTS * WORDS)
       new Uint8Array(words.buffer).set(content)
@@ -56,7 +59,10 @@ export class Versions {
     }
   }
 
-  /** A view of the slot. @throws GodwitError FRAME_INVALID when there is none with this number. */
+  /**
+   * Returns a view of the slot.
+   * @throws GodwitError FRAME_INVALID if the slot number is out of range.
+   */
   at(slot: number): Int32Array {
     if (slot < 0 || slot >= this.slots) return invalidFrame()
     const part = (this.#parts[Math.floor(slot / PART_SLOTS)] ??= new Int32Array(PART_SLOTS * WORDS))
@@ -65,7 +71,7 @@ export class Versions {
   }
 }
 
-/** Replaces the version by the page, and the page by what differs between them. */
+/** Overwrites `page` with its XOR with `version`, and `version` with the page's original content. */
 export function toDifference(page: Int32Array, version: Int32Array): void {
   for (let at = 0; at < WORDS; at++) {
     const word = page[at] as number
@@ -74,7 +80,7 @@ export function toDifference(page: Int32Array, version: Int32Array): void {
   }
 }
 
-/** Replaces both the difference and the version by the page. */
+/** Reconstructs a page as the XOR of `difference` and `version`, and writes it to both arrays. */
 export function fromDifference(difference: Int32Array, version: Int32Array): void {
   for (let at = 0; at < WORDS; at++)
     version[at] = difference[at] = (difference[at] as number) ^ (version[at] as number)

@@ -1,6 +1,6 @@
 /**
  * Chooses the chunks that a source sends by blocks: runs of neighbouring chunks, because related blocks compress best
- * together. Part of the picker; pure.
+ * together. This file is part of the picker, and does no I/O.
  */
 import { LEND_CHUNKS_MIN } from '../../protocols/limits.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
@@ -17,7 +17,8 @@ export function takeForBlocks(download: DownloadState, source: Source): number[]
   const room = Math.min(source.blockCapacity - source.byBlocks.size, shareOf(download))
   if (room <= 0 || source.isExhausted) return []
   const indexes: number[] = []
-  // In the image's order from a random place, so that peers that start together begin at different chunks.
+  // Chunks are taken in the image's order from a random index, so that peers that start together begin at different
+  // chunks.
   const start = Math.floor(download.dice() * download.chunks)
   for (const index of neededFrom(download, start)) {
     if (indexes.length >= room) break
@@ -31,7 +32,10 @@ export function takeForBlocks(download: DownloadState, source: Source): number[]
   return indexes
 }
 
-/** Each once, from `start` on and then from the beginning. A large image may need a few chunks of a million. */
+/**
+ * Yields each needed chunk once, starting at `start` and wrapping around. It uses `indexOf`, because a large image may
+ * need only a few of a million chunks.
+ */
 function* neededFrom({ state }: DownloadState, start: number): Generator<number> {
   for (let at = state.indexOf(NEEDED, start); at !== -1; at = state.indexOf(NEEDED, at + 1)) yield at
   for (let at = state.indexOf(NEEDED); at !== -1 && at < start; at = state.indexOf(NEEDED, at + 1)) yield at
@@ -45,7 +49,7 @@ function shareOf({ sources, free }: DownloadState): number {
 const isFree = ({ state, due, overdue }: DownloadState, index: number): boolean =>
   state[index] === NEEDED && due[index] === 0 && overdue[index] === 0
 
-/** False when the chunk was not being fetched by blocks. */
+/** Removes a chunk from the set that the source sends by blocks. Returns false if the chunk was not in that set. */
 export function removeFromBlocks(download: DownloadState, source: Source, index: number): boolean {
   if (!source.byBlocks.delete(index)) return false
   changeStatus(download, index, 'due', 'off')

@@ -1,6 +1,6 @@
 /**
- * Fetches chunks of one download by blocks (decision 13): assembles them from blocks of images that this peer
- * holds, and from the missing blocks, which the source sends. For each source:
+ * Fetches chunks of one download by blocks (decision 13): assembles them from blocks of images that this peer holds,
+ * and from the missing blocks, which the source sends. For each source:
  *
  *   waiting ──prints-of──▶ printed ──bases searched──▶ planned ──blocks-of──▶ in flight ──▶ assembled
  *                             └── no block is missing ──────────────────────────────────▶ assembled
@@ -9,15 +9,16 @@
  * Fingerprints of the next chunks are requested while blocks are in flight, and the next batch when the first part of
  * the previous one arrives: the source compresses one batch while it sends another.
  *
- * The load of either end must not change the bytes, so a source that is slow keeps sending blocks. While it owes an answer:
+ * The CPU load at either end must not change how many bytes are sent, so a source that is slow keeps sending blocks.
+ * While it owes an answer:
  *
  *   nothing arrives for SOURCE_SILENT_MS   it is disconnected; other sources take its chunks, or it does when it is back
  *   only heartbeats for BLOCK_ANSWER_MS    its work hangs: whole chunks
  *   an older source, without heartbeats    whole chunks after SOURCE_SILENT_MS
  *
- * Invariants: a source gets requests only after it announced `blocks`; an answer to no request counts for nothing, or ends
- * its channel. Bounds for each source: PRINTS_CHUNKS_MAX chunks printed and as many planned, two batches in progress, one
- * of them being read.
+ * Invariants: a source gets requests only after it announced `blocks`; an unrequested answer is ignored, or ends its
+ * channel. Bounds for each source: PRINTS_CHUNKS_MAX chunks fingerprinted and as many planned, two batches in progress,
+ * one of them being read.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -43,16 +44,19 @@ import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../block-dedup/
 
 type Callbacks = {
   send(peer: PeerId, request: BlockRequest): void
-  /** How many chunks of this source may be fetched by blocks at once. */
+  /** Sets how many chunks may be fetched by blocks from this source at once. */
   setCapacity(peer: PeerId, chunks: number): void
-  /** `wireBytes`: bytes received for the chunk; the rest of it was here. */
+  /** Delivers an assembled chunk. `wireBytes` were received for it, and the remainder came from local images. */
   assembled(peer: PeerId, index: number, frame: Uint8Array, wireBytes: number): void
   returned(peer: PeerId, indexes: readonly number[], wholeOnly: boolean): void
-  /** Chunks of this source are being worked on. A busy peer may need longer for one than a download may stall. */
+  /**
+   * Reports progress on the source's chunks. A busy peer may need longer for one chunk than the download's stall
+   * timeout.
+   */
   advanced(peer: PeerId): void
-  /** The source may be dead. */
+  /** Reports that the source has sent nothing for too long, and may be dead. */
   silent(peer: PeerId): void
-  /** The source broke the protocol. */
+  /** Bans a source that broke the protocol. */
   ban(peer: PeerId, why: string): void
 }
 
@@ -80,7 +84,7 @@ type BlockSource = {
   failedCount: number
   readonly hasHeartbeat: boolean
   readonly isNear: boolean
-  /** When it last sent a part of an answer, or owed none; and when it last sent anything. */
+  /** When the source last sent a part of an answer, or last had no request pending. `heardMs` also counts heartbeats. */
   advancedMs: number
   heardMs: number
 }
@@ -99,9 +103,12 @@ export class BlockFetch {
   readonly #callbacks: Callbacks
   readonly #bases: Bases
   readonly #sources = new Map<PeerId, BlockSource>()
-  /** Search for similar images, by a sketch of the image from one source or else from the first fingerprints. */
+  /**
+   * The state of the search for similar local images. It uses a sketch of the image from one source, or else the first
+   * fingerprints.
+   */
   #search: 'listing' | 'none' | 'asked' | 'unsketched' | 'searching' | 'found' | 'nothing' = 'listing'
-  /** Fingerprints that wait for that search. */
+  /** The fingerprints that arrived before the search for similar images ended. */
   readonly #printsWaiting: {
     readonly source: BlockSource
     readonly indexes: readonly number[]
@@ -110,7 +117,7 @@ export class BlockFetch {
   #sketchFrom: BlockSource | undefined
   readonly #patienceMs: number
   readonly #isMove: boolean
-  /** The last tick, and for how long this process stood still before it. */
+  /** The time of the last tick, and how long the event loop was stalled before that tick. */
   #tick: { readonly atMs: number; readonly lateMs: number }
   /** Bytes of blocks that this peer held already. */
   matchedBytes = 0
@@ -143,7 +150,10 @@ export class BlockFetch {
     afterListing(ports, ports.clock, listed, patienceMs)
   }
 
-  /** Adds a source that can send blocks. @param isNear In the same site, where a dictionary would cost more time than it saves. */
+  /**
+   * Adds a source that can send blocks.
+   * @param isNear Whether the source is at the same site, where a dictionary would cost more time than it saves.
+   */
   join(peer: PeerId, hasHeartbeat: boolean, isNear = false): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
     const rate = new LinkRate()
@@ -187,18 +197,22 @@ export class BlockFetch {
     this.#requestPrints(source)
   }
 
-  /** The source is gone. The picker knows, and takes its chunks back. */
+  /** Removes a source that has disconnected. The picker is told separately, and reassigns the source's chunks. */
   lost(peer: PeerId): void {
     const source = this.#sources.get(peer)
     if (source !== undefined) this.#remove(source)
   }
 
-  /** @param receivingFrom Sources that are in the middle of a long message. */
+  /**
+   * Checks each source for timeouts.
+   * @param receivingFrom The sources that are in the middle of sending a long message.
+   */
   tick(nowMs: number, receivingFrom: ReadonlySet<PeerId>): void {
     const lateMs = Math.max(0, nowMs - this.#tick.atMs - PICK_MS)
     this.#tick = { atMs: nowMs, lateMs }
     for (const source of this.#sources.values()) {
-      // While this process stood still it could hear nothing.
+      // Time in which this process was stalled does not count towards the source's timeouts, because nothing could be
+      // received.
       source.heardMs = Math.min(nowMs, source.heardMs + lateMs)
       source.advancedMs = Math.min(nowMs, source.advancedMs + lateMs)
       if (!this.#owes(source) || receivingFrom.has(source.peer)) this.#advance(source)
@@ -264,7 +278,7 @@ export class BlockFetch {
     if (this.#printsWaiting.length > 0) this.#findBases()
   }
 
-  /** Without a sketch of the image, by the fingerprints that wait. */
+  /** Searches for similar local images by the sketch or, without a sketch, by the fingerprints received so far. */
   #findBases(sketch?: Sketch): void {
     this.#search = 'searching'
     const done = (found: boolean): void => {
@@ -394,19 +408,23 @@ export class BlockFetch {
     this.matchedBytes += chunkBytes - literalBytes(plan.lacking, chunkBytes)
     source.planned.delete(index)
     this.#callbacks.assembled(source.peer, index, frame, wireBytes)
-    // The first chunks show that the source can send blocks.
+    // Once the first chunks show that the source can send blocks, it is assigned many more chunks.
     if (++source.assembledCount === LEND_CHUNKS_MIN / 2 && this.#has(source))
       this.#callbacks.setCapacity(source.peer, 2 * PRINTS_CHUNKS_MAX)
   }
 
-  /** The chunk is fetched whole. The source is to blame only if no block of a base was part of it. */
+  /**
+   * Returns a chunk that could not be assembled to the picker, to be fetched whole. The source is banned only for a
+   * wrong chunk that contains no block of a local base.
+   */
   #assemblyFailed(source: BlockSource, { index, plan }: Planned, wrong: boolean): void {
     if (!this.#has(source)) return
     if (wrong && plan.copies.length === 0)
       return this.#ban(source, `chunk ${index} is not what its name says`)
     source.planned.delete(index)
     this.#callbacks.returned(source.peer, [index], true)
-    // Its fingerprints or a base are damaged, and each such chunk crosses twice.
+    // Many failures mean that the source's fingerprints or a base are damaged. Each failed chunk is transferred twice,
+    // so the source switches to whole chunks.
     if (++source.failedCount > Math.max(LEND_CHUNKS_MIN / 2, source.assembledCount)) this.#stop(source)
   }
 
@@ -451,7 +469,7 @@ export class BlockFetch {
     for (const source of this.#sources.values()) this.#stop(source)
   }
 
-  /** From now on this source sends whole chunks. */
+  /** Stops fetching by blocks from the source, which then sends whole chunks. */
   #stop(source: BlockSource): void {
     if (!this.#has(source)) return
     this.#remove(source)

@@ -42,15 +42,21 @@ import type { Outbox } from './outbox.ts'
 export type BlockClient = {
   readonly outbox: Outbox
   readonly closed: boolean
-  /** Undefined when the channel is about a list of chunks. */
+  /** The manifest of the channel's image, or undefined if the channel is about a list of chunks. */
   readonly manifest: Manifest | undefined
   idAt(index: number): ChunkId | undefined
-  /** On a channel of cost-server.ts: receives the size of each delta, which is then not sent. */
+  /**
+   * If set, this receives the size of each delta, and the delta itself is not sent. cost-server.ts sets it on its
+   * channels.
+   */
   readonly reportSize?: (size: DeltaSize) => void
 }
 export type DeltaSize = Omit<Extract<CostAnswer, { kind: 'size' }>, 'kind'>
 
-/** Godwit requests no higher level: it would cost ten times the CPU to save a fiftieth. */
+/**
+ * The highest zstd level that is served. Godwit requests no higher level, which would cost ten times the CPU to save 2
+ * % of the bytes.
+ */
 const LEVEL_MAX = 9
 
 type Job = { readonly client: BlockClient; readonly request: BlockRequest }
@@ -103,7 +109,7 @@ export class BlockServer {
     this.#isBeating = true
     this.#ports.clock.after(BLOCK_HEARTBEAT_MS, () => {
       this.#isBeating = false
-      // A channel that has closed may have made room.
+      // A channel that has closed frees its unsent bytes, which may let queued jobs start.
       this.#startJobs()
       const clients = [...this.#listing, ...this.#working, ...this.#waiting.map(({ client }) => client)]
       const open = new Set(clients.filter(({ closed }) => !closed))
@@ -132,7 +138,10 @@ export class BlockServer {
     }
   }
 
-  /** A closed channel never takes the rest of its frames. */
+  /**
+   * Returns the bytes of deltas that wait to be sent. Closed channels are dropped, because they never send their
+   * remaining frames.
+   */
   #allUnsentBytes(): number {
     for (const [client, bytes] of this.#unsentBytes)
       if (client.closed || bytes === 0) this.#unsentBytes.delete(client)
@@ -143,7 +152,7 @@ export class BlockServer {
     this.#unsentBytes.set(client, (this.#unsentBytes.get(client) ?? 0) + bytes)
   }
 
-  /** `done(false)`: the request could not be answered. */
+  /** Answers one request. `done` gets false if the request could not be answered. */
   #answer({ client, request }: Job, done: (isAnswered: boolean) => void): void {
     const manifest = client.manifest as Manifest
     if (request.kind === 'sketch-of') return this.#sketch(client, manifest.image, done)
@@ -260,7 +269,7 @@ export class BlockServer {
     this.#ports.clock.after(0, () => this.#startJobs())
   }
 
-  /** The requested blocks, one after the other; undefined when a chunk is missing here. */
+  /** Reads the requested blocks and concatenates them. The result is undefined if this peer lacks one of the chunks. */
   #readLiterals(
     client: BlockClient,
     wanted: readonly RequestedChunk[],
@@ -300,7 +309,10 @@ export class BlockServer {
     all(rows, gather, gathered, READS_AT_ONCE)
   }
 
-  /** Undefined when one of the chunks is missing here, or none is named. */
+  /**
+   * Reads the chunks of the dictionary. The result is undefined if the request names no chunk, or this peer lacks one
+   * of the chunks.
+   */
   #readDictionary(ids: Uint8Array, done: (dictionary: StoredChunk[] | undefined) => void): void {
     const named = Array.from({ length: ids.length / HASH_BYTES }, (_, n) =>
       Buffer.from(ids.subarray(n * HASH_BYTES, (n + 1) * HASH_BYTES)).toString('hex'),
@@ -319,7 +331,10 @@ function refuse({ client, request }: Job): void {
   )
 }
 
-/** Limits that concern several fields; the message's shape limits each single one. */
+/**
+ * Returns why a request is invalid, if it is. It checks the limits that span several fields, because the message's
+ * shape checks only single fields.
+ */
 function faultOf(
   manifest: Manifest,
   request: Exclude<BlockRequest, { kind: 'sketch-of' }>,
@@ -344,7 +359,7 @@ function faultOf(
   return bytes === 0 || bytes > BATCH_BYTES_MAX ? 'no blocks, or more than are given' : undefined
 }
 
-/** Splits the bits of all chunks into those of each. */
+/** Splits the concatenated bitmaps of missing blocks into one bitmap for each chunk. */
 function blocksOfEach(
   wanted: readonly RequestedChunk[],
   lacking: Uint8Array,

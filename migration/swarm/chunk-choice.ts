@@ -1,20 +1,23 @@
 /**
  * Chooses the next chunk to request from a source.
  *
- * Rarest first among a sample of candidates from a random place. So a pick costs the same in an image of any size, and
- * peers that start together request different chunks.
+ * It picks the rarest chunk in a sample of candidates that starts at a random position. So a pick costs the same in an
+ * image of any size, and peers that start together request different chunks.
  */
 import { isSet } from '../../protocols/swarm/have-map.ts'
 import { type DownloadState, NEEDED } from './download-state.ts'
 import { isInShare } from './chunk-shares.ts'
 import { expectedMs, type Source, refillCandidates } from './source.ts'
 
-/** Candidates in a sample. With 256 the pick is among the rarest half percent, and takes microseconds. */
+/** The number of candidates in a sample. With 256 the pick is among the rarest half percent, and takes microseconds. */
 const SAMPLE_SIZE = 256
 /** Share of the chunks from other sites that the endgame may request twice. */
 const ENDGAME_SHARE = 0.005
 
-/** `faster`: sources to which this one leaves the chunks that they hold (fasterSources). */
+/**
+ * Returns the rarest chunk to request from the source. Chunks that one of the `faster` sources holds are left to that
+ * source (see `fasterSources`).
+ */
 export function rarest(
   download: DownloadState,
   source: Source,
@@ -60,7 +63,8 @@ function rarestCandidate(
     // An overdue chunk may still arrive, so chunks without any request go first.
     if (overdue[index] !== 0 && free > 0) continue
     if (source.requests.has(index) || !mayRequest(download, source, index)) continue
-    // A faster source that may not be asked for the chunk would leave it to this one.
+    // A chunk is left to a faster source only if that source may be asked for it. Otherwise neither source would send
+    // it.
     if (faster.some((other) => isSet(other.have, index) && mayRequest(download, other, index))) continue
     seen++
     if (best === undefined || (holders[index] as number) < (holders[best] as number)) best = index
@@ -69,8 +73,9 @@ function rarestCandidate(
 }
 
 /**
- * Sources to which a slow source leaves the chunks that they hold, near the end of a download: all others would finish
- * before it had sent one more chunk, and each of these needs less than half of its time.
+ * Returns the sources to which a slow source leaves its chunks near the end of a download. That is when all sources
+ * together would finish before the slow source had sent one more chunk. Each returned source needs less than half the
+ * slow source's time.
  */
 export function fasterSources({ sources, needed, chunkBytes }: DownloadState, source: Source): Source[] {
   const ownMs = expectedMs(source, chunkBytes)
@@ -83,8 +88,9 @@ export function fasterSources({ sources, needed, chunkBytes }: DownloadState, so
 }
 
 /**
- * A source of another site is not asked for a chunk that this site holds, nor for one in another local downloader's
- * share. A metered one is not asked for what an unmetered one holds.
+ * Returns whether the source may be asked for the chunk. A source of another site is not asked for a chunk that this
+ * site holds, nor for a chunk in another local downloader's share. A metered source is not asked for a chunk that an
+ * unmetered source holds.
  */
 export const mayRequest = (download: DownloadState, source: Source, index: number): boolean =>
   source.isSameSite ||
@@ -94,11 +100,17 @@ export const mayRequest = (download: DownloadState, source: Source, index: numbe
       !download.dividesWork ||
       isInShare(download.selfHash, index, download.localDownloaders.values(), ({ isActive }) => isActive)))
 
-/** A source that super-seeds holds more than it shows. */
+/**
+ * Returns whether a reliable, unmetered source holds the chunk. A source that super-seeds counts as holding it, because
+ * it announces only some of its chunks.
+ */
 const isHeldUnmetered = ({ sources }: DownloadState, index: number): boolean =>
   sources.some((each) => !each.isMetered && each.isReliedOn && (each.superSeeds || isSet(each.have, index)))
 
-/** A chunk that the slowest source still has to send, if this source would send it in half the time. */
+/**
+ * Returns a chunk to request a second time: one that the slowest source still owes, if `source` would send it in half
+ * the time.
+ */
 export function endgame(download: DownloadState, source: Source, frameBytes: number): number | undefined {
   if (
     source.isMetered ||

@@ -5,7 +5,10 @@
  */
 import { weightOf } from '../../protocols/rendezvous.ts'
 
-/** Whether a chunk is in the share of the peer with this hash, among all others that count. */
+/**
+ * Returns whether a chunk is in the share of the peer with this hash. Only the `others` for which `counts` is true
+ * compete for it.
+ */
 export function isInShare<Other extends { readonly hash: number }>(
   hash: number,
   index: number,
@@ -17,5 +20,8 @@ export function isInShare<Other extends { readonly hash: number }>(
   return true
 }
 
-/** The peer with the greatest weight fetches the chunk. Released peers count from 1, too. */
+/**
+ * Returns a peer's weight for a chunk. The peer with the greatest weight fetches the chunk. The index counts from 1, to
+ * agree with peers of older releases.
+ */
 export const chunkWeight = (hash: number, index: number): number => weightOf(hash, index + 1)

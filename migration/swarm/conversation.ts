@@ -1,6 +1,7 @@
 /**
- * The downloader's end of one channel: turns messages into events whose indexes are those of the image, whatever the
- * channel's indexes stand for. A message that breaks the protocol ends the conversation, with the reason.
+ * The downloader's end of one channel: turns a source's messages into events. Events always use the image's chunk
+ * indexes, even if the channel numbers chunks by their position in a list. A message that breaks the protocol ends the
+ * conversation, with the reason.
  */
 import { failureOf } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
@@ -31,10 +32,10 @@ export type ManifestEvent =
       readonly changes?: boolean
     }
   | ChangeAnswer
-  /** A part of a group; more of it follows. */
+  /** A part of a group of the manifest has arrived, and more parts follow. */
   | { readonly kind: 'group-part' }
   | { readonly kind: 'group'; readonly group: number; readonly encoded: Uint8Array }
-  /** A part of the whole manifest as one stream, in order. */
+  /** The next part of a manifest that is sent whole, as one stream. */
   | {
       readonly kind: 'manifest-part'
       readonly total: number
@@ -44,7 +45,7 @@ export type ManifestEvent =
 
 export type SourceEvent =
   | ManifestEvent
-  /** The source does not hold the manifest; `list` may name chunks to it. */
+  /** The source does not hold the manifest. The downloader may send it chunk ids with `list` instead. */
   | { readonly kind: 'unknown' }
   | {
       readonly kind: 'have'
@@ -52,19 +53,22 @@ export type SourceEvent =
       readonly from: number
       readonly count: number
       readonly bits: Uint8Array
-      /** The source super-seeds: it wants to know which chunks are not needed, and which are gained. */
+      /**
+       * Whether the source super-seeds. It then wants to know which chunks the downloader does not need, and which
+       * chunks it receives later.
+       */
       readonly gains: boolean
     }
   | { readonly kind: 'have-more'; readonly indexes: readonly number[] }
   | { readonly kind: 'peers'; readonly peers: readonly PeerId[] }
   | { readonly kind: 'piece'; readonly index: number; readonly frame: Uint8Array }
   | { readonly kind: 'lack'; readonly index: number }
-  /** The source can send blocks, or answers about them. */
+  /** The source announces that it can send blocks, or answers a request about blocks. */
   | { readonly kind: 'blocks'; readonly message: BlockAnswer }
   | { readonly kind: 'bad'; readonly why: string }
   | { readonly kind: 'closed' }
 
-/** An incomplete frame of fewer bytes is a short message, not a chunk. */
+/** An incomplete frame that is smaller than this counts as a short message, and not as an arriving chunk. */
 const PARTIAL_BYTES_MIN = 1_024
 
 export class Conversation {
@@ -75,10 +79,13 @@ export class Conversation {
   readonly #outbox: Outbox
   /** Bytes of the incomplete frame at the last call of `isReceiving`. */
   #partialBytes = 0
-  /** After `list`: the image's index for each of the channel's, and back; undefined while both are the same. */
+  /**
+   * The image's chunk index for each position in the list that `list` sent. `#listPlaces` is the inverse. Both are
+   * undefined while the channel uses the image's own indexes.
+   */
   #listedIndexes: readonly number[] | undefined
   #listPlaces: Map<number, number> | undefined
-  /** Received bytes of the manifest as one stream. */
+  /** The bytes received so far of a manifest that is sent as one stream. */
   #manifestBytes = 0
   #group: { group: number; total: number; bytes: number; parts: Uint8Array[] } | undefined
   #piece: { index: number; total: number; bytes: number; parts: Uint8Array[] } | undefined
@@ -104,7 +111,10 @@ export class Conversation {
     })
   }
 
-  /** `group`: also asks for the manifest, this group first. `blocks`: this peer can receive blocks. */
+  /**
+   * Sends the opening message. `blocks` says that this peer can receive blocks. With `terms.group` the message also
+   * requests the manifest, starting with that group.
+   */
   hello(
     image: ImageId,
     blocks: boolean,
@@ -126,7 +136,10 @@ export class Conversation {
     this.#outbox.send(encode({ kind: 'groups', groups: [...groups] }))
   }
 
-  /** Names chunks to a source without the manifest: their indexes in the image, and their hashes in the same order. */
+  /**
+   * Sends a list of chunk ids to a source that lacks the manifest. `indexes` are the chunks' indexes in the image, in
+   * the order of `hashes`.
+   */
   list(indexes: readonly number[], hashes: Uint8Array): void {
     this.#listedIndexes = indexes
     this.#listPlaces = new Map(indexes.map((index, place) => [index, place]))
@@ -165,7 +178,7 @@ export class Conversation {
     return this.#partialBytes !== before && this.#partialBytes >= PARTIAL_BYTES_MIN
   }
 
-  /** No event follows. */
+  /** Closes the channel. No event is emitted afterwards. */
   close(): void {
     if (this.closed) return
     this.closed = true
@@ -198,7 +211,7 @@ export class Conversation {
         if (message.at !== this.#manifestBytes || message.at + message.data.length > message.total)
           return this.#refuse('a manifest out of order')
         this.#manifestBytes += message.data.length
-        // When it is requested again, the stream starts again.
+        // If the manifest is requested again, its stream starts at offset 0.
         if (this.#manifestBytes === message.total) this.#manifestBytes = 0
         return { kind: 'manifest-part', total: message.total, at: message.at, data: message.data }
       case 'have': {
@@ -222,7 +235,7 @@ export class Conversation {
       case 'prints':
       case 'delta':
       case 'plain':
-        // Blocks belong to an image, and this channel is about a list of chunks.
+        // Messages about blocks refer to an image, so they are invalid on a channel that is about a list of chunks.
         return this.#listedIndexes === undefined
           ? { kind: 'blocks', message }
           : this.#refuse('blocks of a list')

@@ -2,8 +2,8 @@
  * Answers how many bytes chunks would take if they were sent by blocks (protocols/swarm/cost-messages.ts). The requests
  * share the queue and the bounds of block-server.ts with those of downloads.
  *
- * Bounds: COST_CHANNELS_MAX channels, each for no longer than a plan takes; COST_BYTES_AT_ONCE compressed for one peer
- * over all its channels; one sample of bytes for each channel.
+ * Bounds: COST_CHANNELS_MAX channels, each for no longer than an estimate takes; COST_BYTES_AT_ONCE compressed for one
+ * peer over all its channels; one sample of bytes for each channel.
  */
 import type { Dice } from '../../protocols/clock.ts'
 import { failureOf } from '../../protocols/errors.ts'
@@ -103,7 +103,7 @@ class CostSession implements BlockClient {
     this.outbox.send(costAnswer.encode(answer))
   }
 
-  /** Returns why a request breaks the protocol. */
+  /** Handles a request. Returns the reason if the request breaks the protocol. */
   #receive(request: CostAsk): string | undefined {
     switch (request.kind) {
       case 'of':
@@ -136,7 +136,10 @@ class CostSession implements BlockClient {
 
 const SAMPLE_PART_BYTES = 32 * 1024
 
-/** Random bytes, because the path may compress its traffic. */
+/**
+ * Yields the frames of a sample for measuring the link. Its bytes are random, because the path may compress its
+ * traffic.
+ */
 function* sampleFrames(bytes: number, dice: Dice): Generator<Uint8Array> {
   const part = Uint8Array.from({ length: SAMPLE_PART_BYTES }, () => dice() * 256)
   for (let left = bytes; left > 0;) {

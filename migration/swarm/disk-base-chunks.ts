@@ -14,19 +14,19 @@ import { Missing } from '../availability/missing-chunks.ts'
 type Stores = {
   readonly chunks: Pick<ChunkStore, 'write'>
   readonly bases: Bases
-  /** The download has ended. */
+  /** Returns whether the download has ended. */
   readonly isStopped: () => boolean
 }
 type Found = { readonly index: number; readonly id: ChunkId }
 
-/** Ids looked up in the bases at once. */
+/** The most ids in one look-up in the bases. */
 const LOOKUP_IDS = 4_096
-/** Chunks read, packed and written at once. */
+/** The number of chunks that are read, compressed and written at once. */
 const PARALLEL_COPIES = 4
 
 /**
- * Ends with the chunks that are still missing. A failing store ends it with that failure; a failing base only leaves
- * its chunks missing.
+ * Copies the missing chunks that a base holds, and returns the chunks that are still missing. A failure of the store
+ * fails the call. A failure of a base only leaves its chunks missing.
  */
 export function copyFromBases(
   manifest: Manifest,

@@ -1,6 +1,7 @@
 /**
- * Which waiting download begins next. Pure. Each lane has slots of its own, so first copies, which may take days, hold up neither
- * replicas nor moves. Inside a lane one slow source cannot take all slots, and the source with the fewest goes first.
+ * Decides which waiting download begins next, without any I/O. Each lane has its own slots, so first copies, which may
+ * take days, hold up neither replicas nor moves. Within a lane one slow source cannot take all slots, and the source
+ * with the fewest running downloads goes first.
  */
 import { DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import type { DownloadRequest } from './download-requests.ts'
@@ -8,8 +9,9 @@ import type { DownloadRequest } from './download-requests.ts'
 export type Queued = Pick<DownloadRequest, 'isUrgent' | 'lane' | 'only' | 'sources'>
 
 /**
- * Downloads at once, and those from one source: they share its link, so more would only make each end later. Starts and moves give up when
- * nothing arrives for long, so they rather run side by side than wait.
+ * The most concurrent downloads in each lane, in total and from one source. Downloads from one source share its link,
+ * so more of them would only make each finish later. VM starts and moves time out when nothing arrives for long, so
+ * they run side by side instead of waiting.
  */
 const SLOTS = {
   'first-copy': { all: DOWNLOADS_MAX, perSource: 2 },
@@ -17,14 +19,18 @@ const SLOTS = {
   other: { all: 4 * DOWNLOADS_MAX, perSource: Infinity },
 }
 
-/** @param waiting The oldest first. */
+/**
+ * Returns the download to start next, or undefined if none has a free slot.
+ * @param waiting The waiting downloads, oldest first.
+ */
 export function nextDownload<T extends Queued>(
   running: readonly Queued[],
   waiting: Iterable<T>,
 ): T | undefined {
   let best: { readonly request: T; readonly beside: number } | undefined
   for (const request of waiting) {
-    // These need no slot: a guest stays off until an urgent download ends, and a manifest is small.
+    // Urgent downloads need no slot, because a guest stays off until they end. Manifests need none, because they are
+    // small.
     if (request.isUrgent || request.only === 'manifest') return request
     const slots = SLOTS[request.lane ?? 'other']
     const inLane = running.filter(({ lane }) => lane === request.lane)

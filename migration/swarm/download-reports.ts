@@ -10,7 +10,8 @@ import { type DownloadState, HERE } from './download-state.ts'
 import type { SourceChannel, SourceChannels } from './source-channels.ts'
 
 /**
- * Delay after a source's map, so that one report covers all of them: those of a site arrive within a round trip or two.
+ * The delay between a source's chunk map and the report, so that one report covers the maps of all sources. Maps from
+ * one site arrive within a round trip or two.
  */
 const ELSEWHERE_MS = 250
 
@@ -28,7 +29,7 @@ export class DownloadReports {
     this.#channels = channels
   }
 
-  /** The source super-seeds. */
+  /** Marks a source as super-seeding, and tells it which chunks this download does not need. */
   addSuperSeeder(channel: SourceChannel, download: DownloadState): void {
     channel.superSeeds = true
     const held = Array.from(download.state, (each) => each === HERE)
@@ -51,7 +52,7 @@ export class DownloadReports {
         conversation?.gained(gains.slice(at, at + INDEXES_MAX))
   }
 
-  /** A source has reported which chunks it holds. */
+  /** Schedules a report to the super-seeders, after a source has announced which chunks it holds. */
   sourceReported(download: DownloadState): void {
     if (this.#isReportDue) return
     this.#isReportDue = true

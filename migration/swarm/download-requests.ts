@@ -1,5 +1,6 @@
 /**
- * The requests that share one download: which sources they allow, how fast it may be, and their progress and results.
+ * Combines the requests that share one download: merges their allowed sources and rate limits, and delivers progress
+ * and results to each request.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
@@ -17,29 +18,35 @@ export type DownloadRequest = {
   readonly sources: readonly PeerId[]
   /** Ask only `sources`, unless another request for the same image allows any peer. */
   readonly exclusive?: boolean
-  /** Limit on what the download receives from all sources together. */
+  /** The rate limit for the download, over all sources together. */
   readonly bytesPerSecond?: number | undefined
-  /** A guest is off until the image is here: time counts more than bytes, and no budget holds it back. */
+  /**
+   * Set if a guest is off until the image has arrived. Time then matters more than bytes, and no traffic budget delays
+   * the download.
+   */
   readonly isUrgent?: boolean | undefined
-  /** Under which its bytes are counted, if not as images. */
+  /** The traffic category under which the download's bytes are counted. The default is images. */
   readonly purpose?: 'replicas' | 'moves' | undefined
-  /** Where it waits for its turn (download-queue.ts), if not among moves and pulls. */
+  /** The lane of the queue in which the download waits (download-queue.ts). The default is the lane of moves and pulls. */
   readonly lane?: 'first-copy' | 'replica' | undefined
-  /** End when the manifest is here: fetch no chunks, and do not publish this peer as a provider. */
+  /** If set, the download fetches only the manifest, and does not publish this peer as a provider. */
   readonly only?: 'manifest'
   /**
-   * An earlier image of the same disk, as for a recovery point. If this peer holds it, the download costs what differs. The new image
-   * is not published in the directory. Only the first request of a download can name one. The blank image stands for none, as for a
-   * delta: such an image is fetched in whole chunks.
+   * An earlier image of the same disk, as for a recovery point. If this peer holds that image, only the differences are
+   * fetched. The new image is not published in the directory. Only the first request of a download can name an earlier
+   * image. Pass the blank image if there is no earlier image, as for a delta: the download then fetches whole chunks.
    */
   readonly like?: ImageId | undefined
-  /** Whether a peer belongs to this site: its chunks are taken before those of other sites. */
+  /** Returns whether a peer belongs to this site. Such peers are preferred as sources. */
   readonly isSameSite: (peer: PeerId) => boolean
-  /** Called when its wait for a turn is over. */
+  /** Called when the download leaves the queue and begins. */
   readonly onBegin?: () => void
   /** Called up to four times a second while something changes, and at the end. */
   readonly onProgress: (progress: Progress) => void
-  /** Gets the name of the site whose budget stalls the download; empty when it goes on. */
+  /**
+   * Called with the name of the site whose traffic budget stalls the download, and with an empty string when the
+   * download resumes.
+   */
   readonly onWait?: ((site: string) => void) | undefined
   /** Called once, never before `download` returns. Fails with CANCELLED, NO_SOURCE, BUDGET_SPENT, or an error of the disk. */
   readonly done: Done<Result>
@@ -67,12 +74,12 @@ export class DownloadRequests {
     return this.#isReporting
   }
 
-  /** The only peers that may be asked; undefined: any peer. */
+  /** The only peers that may be asked, or undefined if any peer may be asked. */
   get exclusiveSources(): ReadonlySet<PeerId> | undefined {
     return this.#exclusiveSources
   }
 
-  /** The highest limit of all requests, so that none slows down another. */
+  /** The highest rate limit among the requests, so that no request slows down another. */
   get bytesPerSecond(): number {
     return Math.max(...[...this.#requests].map(({ bytesPerSecond = Infinity }) => bytesPerSecond))
   }
@@ -81,7 +88,7 @@ export class DownloadRequests {
     return [...this.#requests].some(({ isUrgent }) => isUrgent)
   }
 
-  /** That of the oldest request. */
+  /** The traffic category of the oldest request. */
   get purpose(): DownloadRequest['purpose'] {
     return [...this.#requests][0]?.purpose
   }
@@ -104,7 +111,7 @@ export class DownloadRequests {
     this.#requests.add(request)
   }
 
-  /** False when the request had ended before. */
+  /** Ends a request with CANCELLED. Returns false if the request had ended already. */
   cancel(request: DownloadRequest): boolean {
     if (!this.#requests.delete(request)) return false
     const what = `the fetch of image ${request.image}`
@@ -121,7 +128,7 @@ export class DownloadRequests {
     }
   }
 
-  /** `progress` is called only if a report is due. */
+  /** Reports changed progress to all requests, at most every PROGRESS_MS. `progress` is called only if a report is due. */
   reportProgress(nowMs: number, progress: () => Progress): void {
     if (nowMs - this.#reportedMs < PROGRESS_MS) return
     this.#reportedMs = nowMs

@@ -1,6 +1,6 @@
 /**
- * The books of one download: which chunks this peer has, which sources hold the others, and which are requested. The
- * picker decides; this file only keeps the counts in step.
+ * The state of one download: which chunks this peer has, which sources hold the others, and which are requested. The
+ * picker decides; this file only keeps the counts consistent.
  */
 import type { Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -17,13 +17,13 @@ export const WRITING = 2
 type LocalDownloader = {
   readonly hash: number
   readonly sinceMs: number
-  /** It fetches its share: it is a source that is not late, or will soon be one. */
+  /** Whether the peer is expected to fetch its share: it is a source that is not late, or will soon become a source. */
   isActive: boolean
 }
 
 /**
- * Takes five bytes for each chunk of the image (20 MiB for a terabyte), two bits, and another for each chunk in each of at most
- * SOURCES_MAX sources (another 16 MiB).
+ * The state of one download. It takes five bytes and two bits for each chunk of the image (20 MiB for a terabyte). Each
+ * of at most SOURCES_MAX sources adds one bit for each chunk (another 16 MiB).
  */
 export type DownloadState = {
   readonly bytes: number
@@ -32,30 +32,33 @@ export type DownloadState = {
   readonly dice: Dice
   /** HERE, NEEDED or WRITING for each chunk. */
   readonly state: Uint8Array
-  /** Open requests for each chunk, at sources that are not late and at late ones. */
+  /**
+   * The number of open requests for each chunk at sources that are not late. `overdue` counts the requests at late
+   * sources.
+   */
   readonly due: Uint8Array
   readonly overdue: Uint8Array
-  /** Needed chunks that are not requested from any source. */
+  /** The number of needed chunks that are not requested from any source. */
   free: number
-  /** Number of sources that hold each chunk; and of those in this site that are relied on. */
+  /** The number of sources that hold each chunk. `siteHolders` counts only the reliable sources at this site. */
   readonly holders: Uint8Array
   readonly siteHolders: Uint8Array
-  /** In the order in which they get requests: this site's first. */
+  /** The sources, in the order in which they get requests. Sources at this site come first. */
   readonly sources: Source[]
   needed: number
   requested: number
   writingBytes: number
-  /** For chunks that are requested, or wait for the disk; set by the shell. */
+  /** The memory limit for chunks that are requested or wait to be written. download.ts sets it. */
   bytesMax: number
   endgames: number
-  /** Chunks that came from other sites. */
+  /** The number of chunks that came from other sites. */
   remoteFrames: number
   progressMs: number
   /** One bit for each chunk that any source has offered. */
   readonly offered: Uint8Array
   /** When a chunk was stored last. */
   storedMs: number
-  /** Peers that have been sources before: the chunks they report are no progress. */
+  /** The peers that have been sources before. If they announce the same chunks again, that does not count as progress. */
   readonly knownPeers: Set<PeerId>
   /** Rendezvous hash of this peer's id. */
   readonly selfHash: number
@@ -63,16 +66,22 @@ export type DownloadState = {
   readonly localDownloaders: Map<PeerId, LocalDownloader>
   /** One bit for each chunk that must come whole, because fetching it by blocks failed. */
   readonly wholeOnly: Uint8Array
-  /** Downloaders of this site fetch different chunks from other sites. Suspended while nothing arrives. */
+  /**
+   * Whether the downloaders at this site divide the chunks from other sites among themselves. The division is suspended
+   * while nothing arrives.
+   */
   dividesWork: boolean
-  /** When data arrived last, part of a chunk included. */
+  /** When data last arrived, even if it was only a part of a chunk. */
   lastDataMs: number
   /** The longest recent time from a request to its chunk. */
   slowestMs: number
   readonly meter: Meter
 }
 
-/** `needed`: the chunks to fetch, each content once; the rest of the image is here. */
+/**
+ * Creates the state of a download. `needed` lists the chunks to fetch, without duplicates of content. All other chunks
+ * count as held.
+ */
 export function startDownload(
   image: { readonly bytes: number; readonly chunkBytes: number },
   needed: Iterable<number>,
@@ -119,7 +128,7 @@ export function startDownload(
   return download
 }
 
-/** A source reports that it holds a chunk. */
+/** Records that a source holds a chunk. */
 export function addHolder(download: DownloadState, source: Source, index: number, nowMs: number): void {
   if (index >= download.chunks || isSet(source.have, index)) return
   set(source.have, index)
@@ -131,7 +140,7 @@ export function addHolder(download: DownloadState, source: Source, index: number
   set(download.offered, index)
 }
 
-/** A chunk without a request is a candidate again at every source that holds it. */
+/** Makes a needed chunk a candidate again at every source that holds it, unless a request for it is still due. */
 export function relist(download: DownloadState, index: number): void {
   if (download.state[index] !== NEEDED || download.due[index] !== 0) return
   for (const source of download.sources) {
@@ -147,7 +156,7 @@ export function removeHolder(download: DownloadState, source: Source, index: num
   else reopenMetered(download)
 }
 
-/** Counts a source of this site in or out as a holder. */
+/** Adds a same-site source to the counts in `siteHolders` (`by` is 1), or removes it (`by` is -1). */
 export function countSiteHolder(download: DownloadState, source: Source, by: 1 | -1): void {
   reopenMetered(download)
   if (!source.isSameSite) return
@@ -158,18 +167,21 @@ export function countSiteHolder(download: DownloadState, source: Source, by: 1 |
   }
 }
 
-/** With no holder left in this site, sources of other sites may be asked for the chunk. */
+/** Counts one holder less at this site. When none is left, sources at other sites may be asked for the chunk. */
 function removeSiteHolder(download: DownloadState, index: number): void {
   count(download.siteHolders, index, -1)
   if (download.siteHolders[index] === 0) reopenSources(download)
 }
 
-/** Chunks that could not be requested before may be requested now. */
+/** Makes the picker examine all sources again, because more chunks may have become requestable. */
 export const reopenSources = ({ sources }: DownloadState): void => {
   for (const source of sources) source.isExhausted = false
 }
 
-/** Chunks that were left to another source may fall to metered ones. */
+/**
+ * Makes the picker examine metered sources again, because they may have to send chunks that were left to another
+ * source.
+ */
 function reopenMetered({ sources }: DownloadState): void {
   for (const source of sources) if (source.isMetered) source.isExhausted = false
 }
@@ -193,7 +205,10 @@ export function updateChunk(download: DownloadState, index: number, change: () =
 const isFree = ({ state, due, overdue }: DownloadState, index: number): boolean =>
   state[index] === NEEDED && due[index] === 0 && overdue[index] === 0
 
-/** A request is made (`to` only), changes its status, or ends (`from` only). */
+/**
+ * Updates a chunk's request counts when a request changes its status. `from` is `off` for a new request, and `to` is
+ * `off` for a request that ends.
+ */
 export function changeStatus(
   download: DownloadState,
   index: number,

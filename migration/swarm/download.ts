@@ -44,16 +44,19 @@ import { SourceDiscovery } from './source-discovery.ts'
  */
 const EARLY_EVENTS_MAX = 4_096
 
-/** Without progress for so long, the peers that were called lack the rest. A search of the directory has mostly ended by then. */
+/**
+ * After this time without progress, the connected sources are assumed to lack the remaining chunks. A search of the
+ * directory has usually ended by then.
+ */
 const STALLED_MS = 3_000
 
 const NOTHING_FETCHED = { dedupBytes: 0, compressedBytes: 0, matchedBytes: 0, duplicateBytes: 0, sources: 0 }
 
 type Callbacks = {
   readonly complete: CompleteImages
-  /** Its share of the memory for chunks. */
+  /** Returns this download's share of the memory for chunks. */
   bytesMax(): number
-  /** `isCopy`: the chunk came from a peer of this site. */
+  /** Called for each stored chunk. `isCopy` is true if the chunk came from a peer of this site. */
   chunkStored(index: number, id: ChunkId, isCopy: boolean): void
   isBanned(peer: PeerId): boolean
   ban(peer: PeerId): void
@@ -74,18 +77,21 @@ export class Download {
   #room: { release(): void } | undefined
   #phase: 'finding' | 'preparing' | 'fetching' | 'syncing' | 'ended' = 'finding'
   #manifest: Manifest | undefined
-  /** An earlier image of the same disk that is here. */
+  /** An earlier image of the same disk that this peer holds. */
   #like: Manifest | undefined
-  /** The image belongs to a later point of a disk, whether or not this peer has the earlier one. */
+  /** Whether the image belongs to a later recovery point of a disk, even if this peer lacks the earlier image. */
   readonly #isLater: boolean
   /** The image resembles no other, so it is fetched in whole chunks, and neither end waits for block lists. */
   readonly #isUnique: boolean
-  /** The missing chunks, if there is an earlier image and they are few: then no step reads the whole image. */
+  /**
+   * The missing chunks, set only if there is an earlier image and few chunks are missing. With this list, no step has
+   * to read the whole image.
+   */
   #need: number[] | undefined
-  /** When the chunks that are not fetched were looked up. */
+  /** The time at which the store was last checked for the chunks that this download does not fetch. */
   #checkedMs = 0
   #state: DownloadState | undefined
-  /** Undefined where chunks come whole only. */
+  /** The fetcher of blocks, or undefined if this download fetches only whole chunks. */
   #blocks: BlockFetch | undefined
   /** Chunks that sources reported before the missing ones were known. */
   #earlyEvents: { channel: SourceChannel; event: SourceEvent }[] = []
@@ -141,7 +147,8 @@ export class Download {
   #findManifest(): void {
     this.#ports.manifests.get(this.#image, (outcome) => {
       if (this.#phase === 'ended') return
-      // It may have been deleted and its chunks collected; or this download repairs it.
+      // The image stops counting as complete. It may have been deleted and its chunks collected, or this download may
+      // be repairing it.
       this.#callbacks.complete.forget(this.#image)
       if (outcome.ok) this.#prepare(outcome.value)
       // Whatever the failure, other peers may have the manifest.
@@ -152,7 +159,7 @@ export class Download {
   join(request: DownloadRequest): { cancel(): void } {
     this.#requests.add(request)
     this.#channels.limit(this.#requests.bytesPerSecond)
-    // A guest waits, or only the named peers can help.
+    // Metered sources are used at once if a guest is waiting, or if only the named peers can help.
     if (request.isUrgent || request.exclusive || request.like) this.#channels.callsMetered = true
     this.addSources(...request.sources)
     if (this.#manifest !== undefined) this.#answerManifestRequests(this.#manifest)
@@ -172,7 +179,10 @@ export class Download {
       this.#channels.connect(this.#ports.clock.nowMs())
   }
 
-  /** A peer starts or stops downloading the same image from this peer; meanwhile it is a source as well. */
+  /**
+   * Records that a peer has started or stopped downloading the same image from this peer. While it downloads, it is
+   * also a source.
+   */
   downloaderChanged(peer: PeerId, isActive: boolean): void {
     if (!this.#requests.allows(peer)) return
     if (isActive) this.addSources(peer)
@@ -199,7 +209,7 @@ export class Download {
   }
 
   #tick(nowMs: number): void {
-    // No peer is called before it is known that anything is missing.
+    // No peer is dialled until it is known that something is missing.
     const isCalling = this.#discovery.isStarted && (this.#phase === 'finding' || this.#phase === 'fetching')
     if (isCalling) {
       const isStalled = nowMs - (this.#state?.progressMs ?? this.#manifestSearch.lastDataMs) >= STALLED_MS
@@ -217,7 +227,10 @@ export class Download {
     this.#reportProgress(nowMs)
   }
 
-  /** Disconnects the sources whose bytes a budget does not allow. The others may have all that is missing. */
+  /**
+   * Disconnects the sources behind a used-up traffic budget. The download continues, because other sources may have all
+   * missing chunks.
+   */
   #heedBudgets(isStalled: boolean): void {
     let site = this.#waitsFor
     for (const channel of this.#channels.all()) {
@@ -244,13 +257,13 @@ export class Download {
     )
   }
 
-  /** Sources that sent a part of a chunk since the last tick. */
+  /** Returns the sources that sent a part of a chunk since the last tick. */
   #receivingFrom(): Set<PeerId> {
     const channels = this.#channels.open().filter(({ conversation }) => conversation?.isReceiving() === true)
     return new Set(channels.map(({ peer }) => peer))
   }
 
-  /** Disconnects sources that have nothing to send if other peers wait for their places. */
+  /** Disconnects sources that have nothing to send if other peers wait for a connection slot. */
   #makeRoom(nowMs: number): void {
     const isIdle = (peer: PeerId): boolean => {
       if (this.#state === undefined) return this.#channels.get(peer)?.lacksManifest === true
@@ -295,7 +308,10 @@ export class Download {
     )
   }
 
-  /** Both manifests are stored at this moment, so no collection can have missed the chunks that they share. */
+  /**
+   * Returns the earlier image if it is known to be complete. Both manifests are stored at this moment, so garbage
+   * collection cannot have deleted the chunks that they share.
+   */
   #completeLike(manifest: Manifest): Manifest | undefined {
     const [like, nowMs] = [this.#like, this.#ports.clock.nowMs()]
     const isUsable = like !== undefined && isSameSize(like, manifest) && this.#ports.manifests.has(like.image)
@@ -325,7 +341,7 @@ export class Download {
     this.#callSources()
   }
 
-  /** `#like`, if its chunks are at the same places. */
+  /** Returns the earlier image if it has the same chunk size, so that its chunks line up with the new image's. */
   #earlier(): Manifest | undefined {
     return this.#like?.chunkBytes === this.#manifest?.chunkBytes ? this.#like : undefined
   }
@@ -340,7 +356,7 @@ export class Download {
   #greet(channel: SourceChannel): void {
     const nowMs = this.#ports.clock.nowMs()
     if (this.#manifest === undefined) return this.#manifestSearch.connected(channel, nowMs)
-    // It is greeted when the missing chunks are known.
+    // `#fetch` greets the source later, once the missing chunks are known.
     if (this.#like !== undefined && this.#phase === 'preparing') return
     channel.helloMs = nowMs
     this.#hello(channel, this.#need && { need: this.#need })
@@ -418,7 +434,8 @@ export class Download {
     const { peer, isSameSite, sendsBlocks, helloMs } = channel
     const rttMs = Math.max(1, this.#ports.clock.nowMs() - helloMs)
     this.#step({ kind: 'source', peer, isSameSite, rttMs, isMetered: this.#ports.isMetered?.(peer) === true })
-    // Inside a site the CPU is slower than the link, so chunks are sent as they are stored. A later point differs in few blocks of each.
+    // Inside a site the CPU is slower than the link, so chunks are sent as they are stored. A later recovery point is
+    // the exception, because it differs in only a few blocks of each chunk.
     if (sendsBlocks && (!isSameSite || this.#earlier() !== undefined))
       this.#blocks?.join(peer, sendsBlocks.heartbeat === true, isSameSite)
   }
@@ -469,7 +486,10 @@ export class Download {
 
   // The picker's effects -------------------------------------------------------------------------------------------
 
-  /** `frame`: the chunk of the event. `wireBytes`: bytes received for it, if it was assembled here. */
+  /**
+   * Passes an event to the picker and carries out its effects. `frame` is the event's chunk. `wireBytes` is the traffic
+   * for that chunk, if it was assembled from blocks.
+   */
   #step(event: Event, frame?: Uint8Array, wireBytes?: number): void {
     if (this.#phase !== 'fetching') return
     const effects = step(this.#state as DownloadState, event, this.#ports.clock.nowMs())
@@ -555,7 +575,10 @@ export class Download {
     }, this.#hold)
   }
 
-  /** Not for later points of a disk: a peer may hold thousands, and is asked for them by its points' records. */
+  /**
+   * Publishes this peer in the directory as a provider of the image. Later recovery points are not published: a peer
+   * may hold thousands, and other peers find them through the points' records.
+   */
   #provide(): void {
     if (!this.#isLater) this.#ports.directory.provide(this.#image)
   }
@@ -565,14 +588,19 @@ export class Download {
     return { logicalBytes: manifest.bytes, ...fetched, wireBytes, links: this.#channels.byPeer() }
   }
 
-  /** A bug in the callback fails this download. That is safe, because its state is dropped, and only verified chunks are stored. */
+  /**
+   * Wraps a callback so that a bug in it fails only this download. That is safe, because the download's state is
+   * dropped, and only verified chunks are stored.
+   */
   #guard<A extends unknown[]>(callback: (...args: A) => unknown): (...args: A) => unknown {
     return (...args) => {
       try {
         return callback(...args)
       } catch (error) {
         const { reportBug } = this.#ports
-        // A GodwitError blames the sender of a frame. Half a step of the cleanup, or of a move that waits, cannot be dropped here.
+        // A GodwitError is rethrown, so that the sender of the frame is blamed. Errors in the cleanup or in a
+        // requester's callback, such as a move's, are rethrown too, because their half-changed state cannot be dropped
+        // here.
         const passes = error instanceof GodwitError || this.#phase === 'ended' || this.#requests.isReporting
         if (passes || reportBug === undefined) throw error
         reportBug(error)

@@ -1,4 +1,4 @@
-/** The downloads of one peer, one for each image: those that run, those that wait, and the peers that are banned as sources. */
+/** Manages one peer's running and waiting downloads, one for each image, and the peers that are banned as sources. */
 import type { Failure } from '../../protocols/errors.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import {
@@ -15,7 +15,10 @@ import { nextDownload } from './download-queue.ts'
 import type { DownloadRequest } from './download-requests.ts'
 import type { SwarmPorts } from './ports.ts'
 
-/** With less, a download of the largest chunks could ask for none. */
+/**
+ * The smallest share of chunk memory that a download gets. With less, a download with the largest chunk size could
+ * request no chunk at all.
+ */
 const SHARE_BYTES_MIN = 1.5 * CHUNK_BYTES_MAX
 
 export class Downloads {
@@ -23,13 +26,16 @@ export class Downloads {
   readonly #chunkStored: (image: ImageId, index: number, id: ChunkId, isCopy: boolean) => void
   readonly #downloadersOf: (image: ImageId) => PeerId[]
   readonly #downloads = new Map<ImageId, { readonly download: Download; readonly first: DownloadRequest }>()
-  /** The oldest first. Each gets its handle when it begins. */
+  /** The waiting requests, oldest first. Each has a callback that receives its cancel handle when its download begins. */
   readonly #waiting = new Map<DownloadRequest, (begun: { cancel(): void }) => void>()
   readonly complete = new CompleteImages()
-  /** With the end of the ban. */
+  /** The time at which each banned peer's ban ends. */
   readonly #banned = new Map<PeerId, number>()
 
-  /** `chunkStored`: a chunk can be served now. `downloadersOf`: peers that download an image from this peer. */
+  /**
+   * `chunkStored` is called when a chunk can be served to other peers. `downloadersOf` returns the peers that download
+   * an image from this peer.
+   */
   constructor(
     ports: SwarmPorts,
     chunkStored: (image: ImageId, index: number, id: ChunkId, isCopy: boolean) => void,
@@ -91,7 +97,10 @@ export class Downloads {
     if (this.#waiting.delete(request)) this.#ports.clock.after(0, () => request.done(failed(failure)))
   }
 
-  /** A peer starts or stops downloading an image from this peer: meanwhile it is a source of that image as well. */
+  /**
+   * Records that a peer has started or stopped downloading an image from this peer. While it downloads, it is also a
+   * source of that image.
+   */
   downloaderChanged(peer: PeerId, image: ImageId, isActive: boolean): void {
     this.#downloads.get(image)?.download.downloaderChanged(peer, isActive)
   }

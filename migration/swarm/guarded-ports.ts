@@ -1,4 +1,7 @@
-/** The ports as one download uses them: each callback that it passes to one runs in its guard, so that a bug ends only that download. */
+/**
+ * Wraps the swarm's ports for one download. Every callback that the download passes to a port runs inside the
+ * download's guard, so that a bug ends only that download.
+ */
 import type { SwarmPorts } from './ports.ts'
 
 type Callback = (...args: unknown[]) => unknown

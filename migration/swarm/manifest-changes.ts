@@ -1,11 +1,12 @@
 /**
- * Fetches a manifest as its differences from one of the same size that this peer holds. For each group whose top differs:
+ * Fetches a manifest as its differences from an earlier manifest of the same size that this peer holds. For each group
+ * whose hash differs:
  *
  *   leaves-of ─▶ leaves: a sum for each part ─▶ slices-of: this peer's sums of the parts that differ ─▶ slices that differ
  *
  * The source need not hold the earlier image. A changed chunk costs at most 400 bytes, a changed group 1 KiB
- * (storage/images/changes.ts). The result is verified by the image's name. Sums may collide, so a wrong result is not blamed on the source:
- * the manifest is then fetched in groups.
+ * (storage/images/changes.ts). The result is verified by the image's name. Sums may collide, so a wrong result is not
+ * blamed on the source: the manifest is then fetched in groups.
  *
  * Bounds: MANIFEST_CHANGES_AHEAD groups in progress, MANIFEST_CHANGES_BYTES_MAX of slices.
  */
@@ -31,7 +32,7 @@ import { GROUP_PARTS, groupCount, HASH_BYTES, partCount, type Tree } from '../..
 type Callbacks = {
   ask(request: ChangeRequest): void
   found(manifest: Manifest): void
-  /** The manifest has to be fetched in groups. */
+  /** Called if fetching the differences has failed, so that the manifest must be fetched in whole groups. */
   givenUp(): void
   bad(why: string): void
 }
@@ -41,7 +42,10 @@ export class ManifestChanges {
   readonly #callbacks: Callbacks
   /** Groups that differ and are not asked for yet. */
   readonly #waiting: number[]
-  /** Groups in progress: their leaves are awaited, or else slices from this one on. */
+  /**
+   * The groups in progress. The value is `leaves` while a group's sums are awaited, and then the lowest slice number
+   * that may come next.
+   */
   readonly #asked = new Map<number, 'leaves' | number>()
   #draft: ManifestDraft | undefined
   #bytes = 0
@@ -66,7 +70,8 @@ export class ManifestChanges {
     try {
       isValid = answer.kind === 'leaves' ? this.#compare(answer) : this.#apply(answer)
     } catch {
-      // The earlier manifest is damaged, or the disk is full. The other way reports what persists.
+      // The earlier manifest is damaged, or the disk is full. Falls back to fetching whole groups, which reports the
+      // error if it persists.
       return this.#giveUp()
     }
     if (!isValid) this.#callbacks.bad('changes of a manifest that were not asked for')
@@ -141,7 +146,7 @@ export function isChangeOf(manifest: Manifest, request: ChangeRequest): boolean 
   return sums.length === parts.length * PART_SLICES * SUM_BYTES && parts.every(fits)
 }
 
-/** The source's answer. Throws as `Hashes.part` does. */
+/** Yields the frames of a source's answer to a request for changes. Throws as `Hashes.part` does. */
 export function* changeFrames(manifest: Manifest, request: ChangeRequest): Generator<Uint8Array> {
   const { group } = request
   if (request.kind === 'leaves-of')

@@ -34,25 +34,28 @@ import type { SourceChannel, SourceChannels } from './source-channels.ts'
 import { ManifestChanges } from './manifest-changes.ts'
 import { ManifestStream } from './manifest-stream.ts'
 
-/** After this silence another source is asked as well. */
+/** If no source has sent manifest data for this long, another source is asked as well. */
 const MANIFEST_MS = 1_000
-/** The same while other sources send: they may share a slow link and take turns on it. */
+/**
+ * How long one source may be silent while other sources are sending. Sources may share a slow link and take turns on
+ * it.
+ */
 const MANIFEST_TURN_MS = 5_000
 
 type Callbacks = {
-  /** Ask the source for the manifest, starting with this group or as differences. */
+  /** Asks the source for the manifest, either starting with `terms.group` or as differences. */
   askManifest(channel: SourceChannel, terms: Pick<Hello, 'group' | 'changes'>): void
   found(manifest: Manifest): void
   bad(channel: SourceChannel, why: string): void
-  /** The source sends the whole manifest although others send the missing groups. */
+  /** Called for a source that sends the whole manifest although other sources send just the missing groups. */
   redundant(channel: SourceChannel): void
   failed(failure: Failure): void
 }
 
-/** Requests to one source. */
+/** The state of the manifest requests to one source. */
 type Fetch = {
   lastDataMs: number
-  /** It can send single groups. */
+  /** Whether the source can send individual groups of the manifest. */
   sendsGroups: boolean
   readonly requested: Set<number>
   stream: ManifestStream | undefined
@@ -73,11 +76,11 @@ export class ManifestSearch {
   #draft: ManifestDraft | undefined
   /** Groups that are not on disk. */
   readonly #missing = new Set<number>()
-  /** Groups that arrived before the draft was open: at most one of each source. */
+  /** The groups that arrived before the draft was open, at most one from each source. */
   #early: { channel: SourceChannel; group: number; encoded: Uint8Array }[] = []
-  /** Sources of the first version. */
+  /** The sources of the first release, which can only send a manifest whole. */
   readonly #firstVersion = new Set<PeerId>()
-  /** Every group is here. */
+  /** Whether every group of the manifest has arrived. */
   #isComplete = false
   #ended = false
 
@@ -88,7 +91,10 @@ export class ManifestSearch {
     this.#callbacks = callbacks
   }
 
-  /** Continues an earlier attempt; `then` may ask sources for the rest. `like`: an earlier image of the same disk. */
+  /**
+   * Loads the groups that an earlier attempt has stored, and calls `then` if sources must be asked for more. `like` is
+   * an earlier image of the same disk.
+   */
   resume(like: Manifest | undefined, then: () => void): void {
     this.#like = like
     this.#manifests.pending(this.#image, (outcome) => {
@@ -115,7 +121,10 @@ export class ManifestSearch {
       this.#ask(channel, nowMs)
   }
 
-  /** False when no source has sent anything for NO_SOURCE_MS. */
+  /**
+   * Asks further sources and requests further groups as needed. Returns false if no source has sent anything for
+   * NO_SOURCE_MS.
+   */
   tick(nowMs: number): boolean {
     if (this.#ended) return true
     const open = this.#channels.open()
@@ -141,7 +150,7 @@ export class ManifestSearch {
     switch (event.kind) {
       case 'tree':
         fetch.sendsGroups = true
-        // Then the group that was named with the request does not come.
+        // A source that sends differences does not send the group that the `hello` requested.
         if (event.changes === true) fetch.requested.clear()
         return this.#receiveTree(channel, { image: this.#image, ...event }, nowMs)
       case 'group':
@@ -217,7 +226,7 @@ export class ManifestSearch {
     if (groups.length > 0) channel.conversation?.groups(groups)
   }
 
-  /** A missing group that is not requested from any responsive source. */
+  /** Returns a missing group that is not requested from any responsive source. */
   #nextGroup(nowMs: number): number | undefined {
     const responsive = [...this.#fetches.values()].filter((fetch) => this.#isResponsive(fetch, nowMs))
     for (const group of this.#missing)
@@ -230,7 +239,7 @@ export class ManifestSearch {
     return nowMs - lastDataMs <= (isQuiet ? MANIFEST_MS : MANIFEST_TURN_MS)
   }
 
-  /** The source would send the whole manifest when only parts are missing. */
+  /** Returns whether the source would send the whole manifest although only some groups are missing. */
   #sendsAll({ peer }: SourceChannel): boolean {
     return this.#tree !== undefined && this.#firstVersion.has(peer)
   }

@@ -1,6 +1,6 @@
 /**
- * Receives a manifest as one stream, from a source of the first version. It goes into a draft as it arrives and is
- * verified at the end.
+ * Receives a manifest as one stream, from a source of the first version. The manifest goes into a draft as it arrives
+ * and is verified at the end.
  */
 import { failureOf, type Failure } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'

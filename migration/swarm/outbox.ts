@@ -2,13 +2,13 @@
 import type { Channel } from '../../protocols/transport.ts'
 
 export class Outbox {
-  /** The channel's buffer is full: send only answers that are in progress. */
+  /** Whether the channel's buffer is full. Callers should then only complete the answers that are in progress. */
   isFull = false
   readonly #channel: Channel
   readonly #drained: () => void
   readonly #streams: Iterator<Uint8Array>[] = []
 
-  /** `drained`: the channel takes more, and no stream is waiting. */
+  /** `drained` is called when the channel accepts more data and no stream is waiting. */
   constructor(channel: Channel, drained: () => void = () => {}) {
     this.#channel = channel
     this.#drained = drained

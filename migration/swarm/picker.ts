@@ -5,14 +5,15 @@
  *     ▲                  │                   │
  *     └─ late, lack, source lost             └─ corrupt: its source is banned, the chunk is needed again
  *
- * Rarest first (chunk-choice.ts). Peers of one site that download the same image divide the chunks that only other
- * sites have. A source of another site is not asked for a chunk that a source of this site holds. A source that is
- * silent for too long is late: it gets no more requests, and its chunks may be requested from other sources, once every
- * chunk is requested or the source has been late for WRITTEN_OFF_MS. In the endgame, when every chunk is requested, an
- * idle source may be asked for a chunk that another source would take twice as long to send.
+ * The rarest chunks are requested first (chunk-choice.ts). Peers of one site that download the same image divide the
+ * chunks that only other sites have. A source of another site is not asked for a chunk that a source of this site
+ * holds. A source that is silent for too long is late: it gets no more requests, and its chunks may be requested from
+ * other sources, once every chunk is requested or the source has been late for WRITTEN_OFF_MS. In the endgame, when
+ * every chunk is requested, an idle source may be asked for a chunk that another source would take twice as long to
+ * send.
  *
- * A chunk may also be assembled from blocks (decision 13): it is handed to block-fetch.ts and not requested
- * whole until that hands it back. The same rules choose its source.
+ * A chunk may also be assembled from blocks (decision 13): it is handed to block-fetch.ts and not requested whole until
+ * that hands it back. The same rules choose its source.
  *
  *   needed ──fetch-blocks──▶ by blocks ──assembled──▶ writing
  *     ▲                          └─ returned, or its source is lost: needed again, as a whole if blocks failed
@@ -59,15 +60,21 @@ import {
 
 /** After this long a late source is written off: its chunks count as never requested. */
 const WRITTEN_OFF_MS = 1_000
-/** The first chunk waits for connections, and for the first chunks of every other downloader. */
+/**
+ * The time allowed for the first chunk. It is long, because that chunk waits for connections and for the first chunks
+ * of every other downloader.
+ */
 const FIRST_CHUNK_MS = 4_000
-/** The slowest request decays by this factor with each chunk that arrives. */
+/** The factor by which `slowestMs`, the longest recent request time, decays with each chunk that arrives. */
 const SLOWEST_DECAY = 0.98
-/** Requests are sent in batches of at most this many, and of at most an eighth of the source's budget. */
+/**
+ * The largest batch of requests for which the picker waits before it sends. It never waits for more than an eighth of
+ * the source's request budget.
+ */
 const REQUEST_BATCH_MAX = 16
 
 export type Event =
-  /** `rttMs`: round trip of the source's first answer. */
+  /** A new source has answered. `rttMs` is the round-trip time of its first answer. */
   | {
       readonly kind: 'source'
       readonly peer: PeerId
@@ -75,7 +82,7 @@ export type Event =
       readonly rttMs: number
       readonly isMetered?: boolean
     }
-  /** Bit i of `bits`: the source holds chunk `from + i`. */
+  /** A section of a source's chunk map. Bit i of `bits` is set if the source holds chunk `from + i`. */
   | {
       readonly kind: 'have'
       readonly peer: PeerId
@@ -91,7 +98,7 @@ export type Event =
   | { readonly kind: 'lost'; readonly peer: PeerId }
   /** A peer of this site starts or ends its download of the same image. */
   | { readonly kind: 'local-downloader'; readonly peer: PeerId; readonly isActive: boolean }
-  /** `wireBytes`: bytes received for the chunk, where that was not its frame. */
+  /** A chunk was written to the store. `wireBytes` is the traffic for the chunk if it was assembled from blocks. */
   | {
       readonly kind: 'stored'
       readonly index: number
@@ -100,7 +107,8 @@ export type Event =
     }
   | { readonly kind: 'corrupt'; readonly peer: PeerId; readonly index: number; readonly bytes: number }
   /**
-   * How many chunks of this source may be fetched by blocks at once; 0: no more, and those in progress are `returned`.
+   * Sets how many chunks may be fetched by blocks from this source at once. With 0, the chunks in progress come back in
+   * a `returned` event.
    */
   | { readonly kind: 'block-capacity'; readonly peer: PeerId; readonly chunks: number }
   /** A chunk was assembled from blocks and verified; `bytes` is the size of its frame. */
@@ -109,12 +117,12 @@ export type Event =
       readonly kind: 'returned'
       readonly peer: PeerId
       readonly indexes: readonly number[]
-      /** They must be fetched as whole chunks. */
+      /** Whether the returned chunks must be fetched whole. */
       readonly wholeOnly: boolean
     }
   /** Chunks that are fetched from this source by blocks are being worked on, at either end. */
   | { readonly kind: 'advanced'; readonly peer: PeerId }
-  /** `receivingFrom`: sources that sent a part of a chunk since the last tick. */
+  /** The periodic timer. `receivingFrom` has the sources that sent a part of a chunk since the last tick. */
   | { readonly kind: 'tick'; readonly receivingFrom?: ReadonlySet<PeerId> }
 
 export type Effect =
@@ -189,7 +197,8 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
     case 'returned':
       return returnChunks(download, source, event.indexes, event.wholeOnly)
     case 'advanced':
-      // A source that answers questions and never sends delays the failure by minutes at most.
+      // Work on blocks counts as progress for at most BLOCK_WORK_MS, so a source that answers but never delivers delays
+      // the failure only by minutes.
       if (source.byBlocks.size > 0 && nowMs - download.storedMs < BLOCK_WORK_MS) download.progressMs = nowMs
       return
     case 'assembled':
@@ -202,8 +211,8 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
 
 function addSource(download: DownloadState, source: Source): void {
   if (download.sources.length >= SOURCES_MAX) return
-  // A returning source's chunks are no progress, unless no source has offered them yet: a source that reconnects and
-  // never sends would keep the download alive.
+  // A reconnected source's chunks count as progress only if no source has offered them before. Otherwise a source that
+  // keeps reconnecting and never sends would keep the download alive.
   source.countsAsProgress = !download.knownPeers.has(source.peer)
   download.knownPeers.add(source.peer)
   setActive(download, source.peer, true)
@@ -219,7 +228,7 @@ function setLocalDownloader(download: DownloadState, peer: PeerId, isActive: boo
   reopenSources(download)
 }
 
-/** Whether a downloader of this site fetches its share of the chunks that only other sites have. */
+/** Records whether a downloader of this site fetches its share of the chunks that only other sites have. */
 function setActive(download: DownloadState, peer: PeerId, isActive: boolean): void {
   const found = download.localDownloaders.get(peer)
   if (found === undefined || found.isActive === isActive) return
@@ -308,7 +317,10 @@ function removeSource(download: DownloadState, source: Source): void {
   returnChunks(download, source, [...source.byBlocks], false)
 }
 
-/** Sources that are sending a large chunk are not silent. */
+/**
+ * Records activity for the sources that are in the middle of sending a large chunk, so that they do not count as
+ * silent.
+ */
 function noteArrivingData(download: DownloadState, receivingFrom: ReadonlySet<PeerId>, nowMs: number): void {
   for (const source of download.sources) {
     if (source.requests.size === 0 || !receivingFrom.has(source.peer)) continue
@@ -351,14 +363,17 @@ function checkTimeouts(download: DownloadState, nowMs: number, effects: Effect[]
     effects.push({ kind: 'starved', missing: download.needed })
 }
 
-/** It has been late for too long, or no other source has anything to send meanwhile. */
+/**
+ * Returns whether to stop relying on a late source: it has been late for too long, or no other source has anything to
+ * send meanwhile.
+ */
 function isWrittenOff({ sources }: DownloadState, { lateSinceMs }: Source, nowMs: number): boolean {
   if (lateSinceMs === undefined) return false
   if (nowMs - lateSinceMs > WRITTEN_OFF_MS) return true
   return sources.every((other) => other.lateSinceMs !== undefined || other.requests.size === 0)
 }
 
-/** Whether the chunks that this source holds, and its share of the site's work, are left to it. */
+/** Sets whether the chunks that this source holds, and its share of the site's work, are left to it. */
 function setReliedOn(download: DownloadState, source: Source, isReliedOn: boolean): void {
   source.isReliedOn = isReliedOn
   countSiteHolder(download, source, isReliedOn ? 1 : -1)
@@ -396,7 +411,7 @@ function releaseRequest(
   relist(download, index)
 }
 
-/** A late source sent something, or gets another try: its open requests count again. */
+/** Reinstates a late source that has sent something or gets another try. Its open requests count as due again. */
 function resumeSource(download: DownloadState, source: Source): void {
   source.lateSinceMs = undefined
   source.isExhausted = false
@@ -435,7 +450,8 @@ function requestChunks(download: DownloadState, source: Source, nowMs: number, e
       ? endgame(download, source, frameBytes)
       : rarest(download, source, faster)
     if (index === undefined) {
-      // Chunks that are left to faster sources may still fall to this one.
+      // The source is not marked as exhausted while chunks are left to faster sources, because it may still have to
+      // send them.
       if (source.isExhausted || faster.length > 0) break
       source.isExhausted = true
       continue

@@ -15,28 +15,40 @@ export type SwarmPorts = {
   readonly manifests: ManifestStore
   readonly clock: Clock
   readonly dice: Dice
-  /** For fetching and sending chunks by blocks (decision 13); without it they are sent whole. */
+  /** The ports for fetching and sending chunks by blocks (decision 13). Without them, chunks are sent whole. */
   readonly blocks?: Blocks
   /** Reserves disk space for the missing content of an image before it is fetched; released when the download ends. */
   readonly reserveRoom?: (image: ImageId, contentBytes: number, done: Done<{ release(): void }>) => void
-  /** Bases of this host's disks: their chunks are served, and not fetched. */
+  /** The base files of this host's disks. Their chunks are served to other peers, and need not be fetched. */
   readonly bases?: Bases
-  /** Gets a bug that has ended one download. Without it the exception passes. */
+  /** Receives an unexpected exception that has ended one download. Without this callback, the exception propagates. */
   readonly reportBug?: (error: unknown) => void
   /** Called when an image is complete. */
   readonly imageStored?: (image: ImageId) => void
-  /** A super-seeding source shows each chunk to one peer of a site, and those exchange it. */
+  /**
+   * Returns a peer's site. A super-seeding source shows each chunk to one peer of a site, and that site's peers
+   * exchange the chunk.
+   */
   readonly siteOf?: (peer: PeerId) => string | undefined
-  /** Whether a peer is in another site, which is metered: it is asked only for what no other peer has. */
+  /**
+   * Returns whether a peer is at another site that is metered. Such a peer is asked only for chunks that no other peer
+   * has.
+   */
   readonly isMetered?: (peer: PeerId) => boolean
-  /** The name of the site for whose budget a download from this peer has to wait. */
+  /** Returns the name of the site whose used-up traffic budget blocks downloads from `peer`, if there is such a site. */
   readonly spentOn?: (peer: PeerId) => string | undefined
-  /** Whether this site's own budget is used up. */
+  /** Returns whether this site's own traffic budget is used up. */
   readonly isSpent?: () => boolean
-  /** False while this site's budget has nothing left for that peer. */
+  /** Returns false while this site's traffic budget allows no more uploads to the peer. */
   readonly mayServe?: (peer: PeerId) => boolean
-  /** Whether a peer may have an image; without one, chunks of which it names only the ids. */
+  /**
+   * Returns whether a peer may read an image. Without `image`, returns whether the peer may request chunks by their ids
+   * alone.
+   */
   readonly mayRead?: (peer: PeerId, image?: ImageId) => boolean
-  /** Peers to ask for chunks of images that they never saw: those of this site, and the nearest others. */
+  /**
+   * Returns the peers to ask for chunks even though they do not know the image: the peers of this site, and the nearest
+   * other peers.
+   */
   readonly neighbours?: () => readonly PeerId[]
 }

@@ -9,13 +9,16 @@ import { copyFromBases } from './disk-base-chunks.ts'
 import type { SwarmPorts } from './ports.ts'
 
 type Callbacks = {
-  /** The download has ended: `done` is not called any more. */
+  /** Returns whether the download has ended, after which `done` is not called. */
   readonly isStopped: () => boolean
-  /** The caller releases the reserved space. */
+  /** Receives the reservation of disk space, which the caller must release. */
   readonly reserved: (room: { release(): void }) => void
 }
 
-/** Ends with the chunks that have to be fetched. `complete`: as for `missingOf`. */
+/**
+ * Calls `done` with the chunks that have to be fetched. `complete` is a fully held image of the same size, as for
+ * `missingOf`.
+ */
 export function prepare(
   { manifest, complete }: { readonly manifest: Manifest; readonly complete: Manifest | undefined },
   { bases, chunks, reserveRoom }: Pick<SwarmPorts, 'bases' | 'chunks' | 'reserveRoom'>,

@@ -1,16 +1,16 @@
 /** Progress and final report of one download. */
 import type { PeerId } from '../../protocols/ids.ts'
 
-/** Sizes in bytes; none of them ever decreases. */
+/** The progress of a download. Its byte counts never decrease. */
 export type Progress = {
-  /** Part of the image that is here, including zeros and chunks that were held before. */
+  /** The bytes of the image that this peer holds, including zeros and chunks that it held before. */
   readonly doneBytes: number
   readonly totalBytes: number
-  /** Content of the chunks to fetch. */
+  /** The uncompressed size of the chunks to fetch. */
   readonly dedupBytes: number
   /** Bytes received for the chunks that were fetched: frames, or fingerprints and blocks. */
   readonly compressedBytes: number
-  /** Sent and received on every channel of this download, manifests included. */
+  /** The bytes sent and received on all channels of this download, including manifests. */
   readonly wireBytes: number
   readonly sources: number
   readonly bytesPerSecond: number
@@ -22,11 +22,14 @@ export type Report = {
   readonly dedupBytes: number
   readonly compressedBytes: number
   readonly wireBytes: number
-  /** Content of chunks fetched by blocks that was here already, in other images or as zeros. */
+  /**
+   * The bytes of chunks fetched by blocks that did not have to be sent, because they were in local images or were
+   * zeros.
+   */
   readonly matchedBytes: number
-  /** Received frames of chunks that were here already. */
+  /** The bytes received for chunks that this peer already had. */
   readonly duplicateBytes: number
-  /** Peers that sent chunks. */
+  /** The number of peers that sent chunks. */
   readonly sources: number
   /** `wireBytes` for each peer. */
   readonly links: readonly {
@@ -39,16 +42,16 @@ export type Report = {
 export type Meter = {
   /** Size of the image. */
   readonly totalBytes: number
-  /** Content of the chunks to fetch, and of those that were fetched. */
+  /** The uncompressed size of the chunks to fetch. `fetchedBytes` is the part that has been fetched. */
   dedupBytes: number
   fetchedBytes: number
   /** Stored size of the chunks that were fetched. */
   compressedBytes: number
-  /** Received frames, and those among them of chunks that were here already. */
+  /** The total size of the received frames. `duplicateBytes` is the part for chunks that this peer already had. */
   receivedBytes: number
   frames: number
   duplicateBytes: number
-  /** Smoothed over a few seconds. */
+  /** The rate at which uncompressed content arrives, smoothed over a few seconds. */
   bytesPerSecond: number
   readonly startedMs: number
   measuredMs: number
@@ -80,7 +83,7 @@ export function measure(meter: Meter, nowMs: number): void {
   meter.measuredBytes = meter.fetchedBytes
 }
 
-/** Fields that the meter knows; the channels know the others. */
+/** The fields of `Progress` that come from the meter. The remaining fields come from the channels. */
 type Metered = Omit<Progress, 'wireBytes' | 'sources'>
 
 export function progressOf(meter: Meter): Metered {

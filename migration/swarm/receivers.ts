@@ -1,6 +1,6 @@
 /**
- * State of a super-seeding source: the receivers, what each holds and was shown, and how many hold each chunk. It takes
- * no decisions.
+ * Keeps the state of a super-seeding source: its receivers, the chunks that each receiver holds or was shown, and the
+ * number of holders of each chunk. This file makes no decisions.
  */
 import type { Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -14,46 +14,52 @@ export type Site = {
   /** One bit for each chunk that a receiver of this site holds. */
   readonly held: Uint8Array
   missing: number
-  /** It lacks much of the image, and other sites send it slowly. */
+  /** Whether the site lacks much of the image and receives it only slowly from other sites. */
   isBehind: boolean
   readonly rate: Rate
-  /** Of the chunks that this source did not show to the site. */
+  /** The rate at which the site gains chunks that this source did not show to it. */
   readonly exchangeRate: Rate
   /** The recent maximum of `rate`. */
   bestPerMs: number
 }
 
-/** Chunks per ms, smoothed. */
+/** A smoothed rate in chunks per millisecond. */
 export type Rate = { count: number; perMs: number }
 
 export type Receiver = {
   readonly key: number
-  /** Rendezvous hash of its peer id (chunk-shares.ts). */
+  /** The rendezvous hash of the receiver's peer id (chunk-shares.ts). */
   readonly hash: number
   readonly site: Site
   readonly held: Uint8Array
-  /** Chunks that it was shown and has not gained, with the time. */
+  /**
+   * The chunks that were announced to the receiver and that it does not have yet, each with the time of its
+   * announcement.
+   */
   readonly shown: Map<number, number>
-  /** Those of `shown` that it has requested. */
+  /** The chunks in `shown` that the receiver has requested. */
   readonly requested: Set<number>
-  /** Chunks that it was shown, did not request, and gets from other peers. */
+  /** The chunks that the receiver was shown but did not request, because it gets them from other peers. */
   readonly declined: Set<number>
   missing: number
-  /** It has reported which chunks it does not need. */
+  /** Whether the receiver has reported which chunks it does not need. */
   hasReported: boolean
   isSilent: boolean
-  /** It fetches by blocks, many chunks at once. */
+  /** Whether the receiver fetches by blocks, and so works on many chunks at once. */
   usesBlocks: boolean
   readonly joinedMs: number
   lastMessageMs: number
   lastGainMs: number
-  /** Chunks gained since it joined. */
+  /** The number of chunks that the receiver has gained since it joined. */
   gains: number
-  /** Longest recent time between two gains, ms. */
+  /** The longest recent interval between two chunks that the receiver gained. */
   longestGapMs: number
-  /** Shortest time from showing a chunk to its gain, ms. */
+  /** The shortest time from showing a chunk until the receiver reported having it. */
   delayMs: number
-  /** From joining to its first message, which no chunk delays; 0 until then. */
+  /**
+   * The time from the receiver's joining to its first message, which is not queued behind any chunk. It is 0 until that
+   * message arrives.
+   */
   rttMs: number
   readonly rate: Rate
 }
@@ -65,30 +71,36 @@ export type SuperSeeding = {
   readonly startedMs: number
   readonly receivers: Map<number, Receiver>
   readonly sites: Map<string, Site>
-  /** Receivers that hold each chunk. One that left with the whole image still counts, one that is silent does not. */
+  /**
+   * The number of receivers that hold each chunk. A receiver that left with the whole image still counts, but a silent
+   * receiver does not.
+   */
   readonly holders: Uint16Array
-  /** Responsive receivers to which each chunk is shown, and the sum over all chunks. */
+  /** The number of responsive receivers to which each chunk is shown. `shownCount` is the sum over all chunks. */
   readonly shownTo: Uint16Array
   shownCount: number
-  /** Chunks that may be fresh; each is checked when it is picked. */
+  /**
+   * The chunks that may be fresh, which means that no receiver holds them or was shown them. Each entry is checked when
+   * it is picked.
+   */
   readonly fresh: number[]
   /**
-   * Fresh chunks that may come from elsewhere, so those never shown go first: a silent receiver had them, or other
-   * peers hold them.
+   * The fresh chunks that a silent receiver had, or that other peers hold. They may come from elsewhere, so they are
+   * shown after the chunks in `fresh`.
    */
   readonly deferred: number[]
   /** One bit for each chunk that is in `fresh` or `deferred`. */
   readonly isListed: Uint8Array
-  /** One bit for each chunk that a peer other than the receivers holds, or did. */
+  /** One bit for each chunk that a peer other than the receivers holds or has held. */
   readonly elsewhere: Uint8Array
   /** One bit for each chunk that this source turned out not to hold. */
   readonly lost: Uint8Array
   measuredMs: number
-  /** The shortest time from joining to a first chunk; Infinity until there is one. */
+  /** The shortest time that any receiver took from joining to its first chunk, or Infinity until a receiver has a chunk. */
   fastestFirstMs: number
 }
 
-/** `indexes`: chunks with content, not zeros. */
+/** Creates the state of a super-seeding source. `indexes` are the chunks that are not all zeros. */
 export function startSuperSeeding(
   { chunks, chunkBytes }: { readonly chunks: number; readonly chunkBytes: number },
   indexes: readonly number[],
@@ -127,7 +139,8 @@ export function addReceiver(
   nowMs: number,
 ): Receiver {
   const bits = (): Uint8Array => new Uint8Array(Math.ceil(seeding.chunks / 8))
-  // No site has such a name: names do not contain `:`.
+  // A receiver without a known site counts as its own site. The name cannot collide, because site names do not contain
+  // `:`.
   const name = siteName ?? `:${key}`
   let site = seeding.sites.get(name)
   if (site === undefined) {
@@ -170,7 +183,10 @@ export function addReceiver(
   return receiver
 }
 
-/** A receiver is no longer alone: chunks that it was shown and did not request may go to others. */
+/**
+ * Takes back the chunks that a receiver was shown but did not request, so that other receivers can get them. It is
+ * called when a second receiver joins.
+ */
 function withdraw(seeding: SuperSeeding, receiver: Receiver): void {
   const { shown, requested, isSilent } = receiver
   for (const index of shown.keys()) {
@@ -180,7 +196,7 @@ function withdraw(seeding: SuperSeeding, receiver: Receiver): void {
   }
 }
 
-/** A receiver holds a chunk; true when no other of its site did. */
+/** Records that a receiver holds a chunk. Returns true if the chunk is new to the receiver's site. */
 export function addGain(seeding: SuperSeeding, receiver: Receiver, index: number, nowMs: number): boolean {
   if (index >= seeding.chunks || isSet(receiver.held, index)) return false
   set(receiver.held, index)
@@ -211,13 +227,13 @@ export function removeReceiver(seeding: SuperSeeding, receiver: Receiver): void 
   if (receiver.missing > 0 && !receiver.isSilent) setResponsive(seeding, receiver, false)
 }
 
-/** This source turned out not to hold the chunk: it is shown to no receiver any more. */
+/** Stops showing a chunk that this source turned out not to hold. */
 export function removeChunk(seeding: SuperSeeding, index: number): void {
   set(seeding.lost, index)
   for (const receiver of seeding.receivers.values()) unmarkShown(seeding, receiver, index)
 }
 
-/** Counts a receiver's chunks, held and shown, in or out. */
+/** Marks a receiver as responsive or silent, and adds its held and shown chunks to the counts or removes them. */
 export function setResponsive(seeding: SuperSeeding, receiver: Receiver, isResponsive: boolean): void {
   const by = isResponsive ? 1 : -1
   receiver.isSilent = !isResponsive
@@ -247,7 +263,7 @@ export function markShown(seeding: SuperSeeding, receiver: Receiver, index: numb
   countShown(seeding, index, 1)
 }
 
-/** The receiver is no longer expected to gain the chunk. */
+/** Removes a chunk from the chunks shown to the receiver, which is then not expected to fetch it. */
 export function unmarkShown(seeding: SuperSeeding, { shown, isSilent }: Receiver, index: number): void {
   if (shown.delete(index) && !isSilent) countShown(seeding, index, -1)
 }

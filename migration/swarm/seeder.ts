@@ -1,4 +1,4 @@
-/** Drives the super-seeding of one image. Its receivers are the sessions; it ends with the last of them. */
+/** Drives the super-seeding of one image. Each session is a receiver, and the seeder ends with its last session. */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { PICK_MS } from '../../protocols/limits.ts'
@@ -54,7 +54,8 @@ export class Seeder {
   }
 
   /**
-   * A map of the chunks that a session does not need, or that other sources hold. False when it does not fit the image.
+   * Handles a map of the chunks that a session does not need or, with `elsewhere`, that its other sources hold. Returns
+   * false if the map does not fit the image.
    */
   receiveMap(session: Session, total: number, section: Section, elsewhere: boolean): boolean {
     const { from, count } = section
@@ -80,7 +81,7 @@ export class Seeder {
     this.#apply(session, (key) => ({ kind: 'wanted', key, indexes }))
   }
 
-  /** A requested chunk is missing here. */
+  /** Records that this peer could not read a requested chunk. */
   chunkLost(session: Session, index: number): void {
     if (this.#keys.has(session)) this.#step({ kind: 'lost', index })
   }

@@ -39,17 +39,17 @@ import type { SwarmPorts } from './ports.ts'
 export class Server {
   readonly #ports: SwarmPorts
   readonly #downloaderChanged: (peer: PeerId, image: ImageId, isActive: boolean) => void
-  /** In the order of their turns. */
+  /** The open sessions, in round-robin order. */
   readonly #sessions: Session[] = []
-  /** One for each complete image that is being downloaded from this peer. */
+  /** A super-seeder for each complete image that is being downloaded from this peer. */
   readonly #seeders = new Map<ImageId, Seeder>()
   readonly #blocks: BlockServer | undefined
   #reads = 0
   readonly #tasks: Tasks
 
   /**
-   * `downloaderChanged`: a peer starts or stops downloading an image from this peer; meanwhile it is a source of it as
-   * well.
+   * `downloaderChanged` is called when a peer starts or stops downloading an image from this peer. While it downloads,
+   * that peer is also a source of the image.
    */
   constructor(
     ports: SwarmPorts,
@@ -64,8 +64,8 @@ export class Server {
   }
 
   /**
-   * A chunk was stored: reports it to the downloaders of its image within HAVE_MORE_MS. `isCopy`: it came from this
-   * site, which makes it less urgent for other sites.
+   * Announces a newly stored chunk to the downloaders of its image within HAVE_MORE_MS. If the chunk came from this
+   * site (`isCopy`), the announcement to other sites is less urgent and may wait longer.
    */
   chunkStored(image: ImageId, index: number, id: ChunkId, isCopy: boolean): void {
     const nowMs = this.#ports.clock.nowMs()
@@ -93,7 +93,7 @@ export class Server {
     return siteOf !== undefined && siteOf(peer) !== siteOf(transport.self)
   }
 
-  /** Peers that download an image from this peer. */
+  /** Returns the peers that are downloading the image from this peer. */
   downloadersOf(image: ImageId): PeerId[] {
     return this.#sessions.flatMap((session) => (session.image === image ? session.channel.peer : []))
   }
@@ -119,7 +119,8 @@ export class Server {
     channel.onClose(() => this.#close(session))
     channel.onFrame((frame) => {
       if (session.closed) return
-      // Downloaders stop by themselves, unless they are older, or the mesh's log has not told them.
+      // Enforces the traffic budget. Downloaders stop by themselves when it is used up, unless they run an older
+      // release or have not yet seen that in the mesh's log.
       if (this.#ports.mayServe?.(channel.peer) === false) {
         channel.close()
         return this.#close(session)
@@ -143,7 +144,7 @@ export class Server {
     if (seeder?.isIdle === true) this.#seeders.delete(session.image as ImageId)
   }
 
-  /** This peer holds all of the image: super-seed it. */
+  /** Starts super-seeding an image to the session. This peer must hold the whole image. */
   #seed(session: Session, manifest: Manifest): void {
     let seeder = this.#seeders.get(manifest.image)
     if (seeder === undefined) this.#seeders.set(manifest.image, (seeder = new Seeder(manifest, this.#ports)))
@@ -171,7 +172,8 @@ export class Server {
     switch (message.kind) {
       case 'hello':
         session.channel.countAs?.(message.purpose ?? 'images')
-        // Before all other answers: the downloader may ask for blocks as soon as it knows the image's chunks.
+        // Support for blocks is announced first, because the downloader may ask for blocks as soon as it knows the
+        // image's chunks.
         if (message.blocks === true && this.#blocks !== undefined)
           session.outbox.send(encode({ kind: 'blocks', heartbeat: true }))
         if (!session.hello(message)) return this.#protocolError(session, 'another image')
@@ -247,9 +249,9 @@ export class Server {
     this.#refuse(session, { code: 'FRAME_INVALID', at: 'swarm', expected: `sensible: ${why}` })
   }
 
-  /** Starts reads while there is room, one for each session in turn. */
+  /** Starts chunk reads up to SERVE_READS_MAX, one for each session in turn. */
   #startReads(): void {
-    // Waits until there is room for several, so that the index looks them up together.
+    // Waits until several reads can start at once, so that the store's index looks them up together.
     if (this.#reads > SERVE_READS_MAX / 2) return
     for (let idle = 0; idle < this.#sessions.length && this.#reads < SERVE_READS_MAX;) {
       const session = this.#sessions.shift() as Session

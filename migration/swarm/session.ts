@@ -26,7 +26,7 @@ import { changeFrames, isChangeOf } from './manifest-changes.ts'
 import { Outbox } from './outbox.ts'
 import type { SwarmPorts } from './ports.ts'
 
-/** Ids looked up in the chunk store at once, and chunks in one section of a have-map. */
+/** The most ids in one look-up in the chunk store. SECTION_CHUNKS is the number of chunks in one `have` message. */
 const LOOKUP_IDS = 4_096
 const SECTION_CHUNKS = 16 * LOOKUP_IDS
 
@@ -34,17 +34,17 @@ const SECTION_CHUNKS = 16 * LOOKUP_IDS
 type Chunks = {
   readonly count: number
   idAt(index: number): ChunkId | undefined
-  /** The first from `index` on that has an id, or `count`. */
+  /** Returns the first chunk from `index` on that has an id, or `count` if there is none. */
   next(index: number): number
 }
 
 export class Session {
   readonly channel: Channel
   readonly outbox: Outbox
-  /** In the order of the requests. */
+  /** The requested chunks that are not read yet, in the order of the requests. */
   readonly wants = new Set<number>()
   reads = 0
-  /** The other downloaders of the image were told of this one, and it of them. */
+  /** Whether this downloader and the image's other downloaders were told about each other. */
   isIntroduced = false
   closed = false
   readonly #ports: SwarmPorts
@@ -53,9 +53,9 @@ export class Session {
   image: ImageId | undefined
   #manifest: Manifest | undefined
   #manifestWanted = false
-  /** Requested groups of the manifest that are not sent yet. */
+  /** The number of requested groups of the manifest that are not sent yet. */
   #groupsWanted = 0
-  /** Requests for differences of the manifest that are not answered yet. */
+  /** The number of requests for differences of the manifest that are not answered yet. */
   #changesWanted = 0
   #chunks: Chunks | undefined
   /** The downloader was told which chunks this peer holds, or is being told. */
@@ -65,13 +65,16 @@ export class Session {
   #listParts: Uint8Array[] = []
   #listBytes = 0
   #gains: number[] = []
-  /** Latest time to report `#gains` to the downloader; Infinity: there are none. */
+  /** The deadline for announcing newly stored chunks (`#gains`) to the downloader, or Infinity if there are none. */
   reportDueMs = Infinity
   /** The downloader reports what it gains, so this peer can super-seed to it. */
   #reportsGains = false
   readonly #whole: (manifest: Manifest) => void
 
-  /** `whole`: this peer holds all of the image, and has not reported any of it yet. */
+  /**
+   * `on.whole` is called if this peer holds the whole image, before any chunk is announced, so that the server can
+   * super-seed it.
+   */
   constructor(
     channel: Channel,
     ports: SwarmPorts,
@@ -90,8 +93,8 @@ export class Session {
   }
 
   /**
-   * False when this channel is about another image. `group`: send the manifest by groups, starting with this one;
-   * undefined: send it as one stream.
+   * Handles a `hello`. Returns false if the channel is already about another image. A requested manifest is sent in
+   * groups, starting with `hello.group`, or as one stream if no group is named.
    */
   hello(hello: Hello): boolean {
     const { image, manifest: manifestWanted, gains = false, group } = hello
@@ -143,7 +146,7 @@ export class Session {
     })
   }
 
-  /** Answers a request for differences of the manifest; false when the channel may not ask it. */
+  /** Answers a request for differences of the manifest. Returns false if the request breaks the protocol. */
   changes(request: ChangeRequest): boolean {
     const manifest = this.#manifest
     if (manifest === undefined || this.#changesWanted >= 2 * MANIFEST_CHANGES_AHEAD) return false
@@ -158,7 +161,7 @@ export class Session {
     this.#changesWanted--
   }
 
-  /** Sends more groups of the manifest; false when the channel may not ask for them. */
+  /** Sends more groups of the manifest. Returns false if the request breaks the protocol. */
   groups(groups: readonly number[]): boolean {
     const manifest = this.#manifest
     if (manifest === undefined || this.#groupsWanted + groups.length > MANIFEST_GROUPS_AHEAD) return false
@@ -173,7 +176,10 @@ export class Session {
     return this.#listBytes > 0
   }
 
-  /** Receives a part of the ids that the downloader lacks; false when it does not follow the previous part. */
+  /**
+   * Receives a part of the list of ids that the downloader lacks. Returns false if the part does not follow the
+   * previous part.
+   */
   list(total: number, at: number, data: Uint8Array): boolean {
     if (this.#chunks !== undefined || at !== this.#listBytes || at + data.length > total) return false
     this.#listParts.push(data)
@@ -197,7 +203,7 @@ export class Session {
     return this.#chunks === undefined || index >= this.#chunks.count ? undefined : this.#chunks.idAt(index)
   }
 
-  /** The next chunk to read; undefined while the channel is full or nothing is requested. */
+  /** Takes the next requested chunk to read. Returns undefined while the channel is full or nothing is requested. */
   next(): number | undefined {
     const chunkBytes = this.#manifest?.chunkBytes ?? CHUNK_BYTES
     if (this.outbox.isFull || this.reads >= Math.max(1, SERVE_AHEAD_BYTES_MAX / chunkBytes)) return undefined
@@ -208,7 +214,10 @@ export class Session {
     return undefined
   }
 
-  /** Reports a stored chunk by `dueMs`, if the channel is about it. */
+  /**
+   * Queues the announcement of a newly stored chunk, due by `dueMs`, if the chunk belongs to this channel's image or
+   * list.
+   */
   chunkStored(image: ImageId, index: number, id: ChunkId, dueMs: number): void {
     if (this.#chunks === undefined) return
     const place =
@@ -231,7 +240,8 @@ export class Session {
     this.outbox.send(
       encode({ kind: 'tree', bytes, chunkBytes, tops: hashes.tops, ...(changes && { changes }) }),
     )
-    // A downloader that knows only the image's name cannot know how many groups there are.
+    // A group beyond the end is ignored, because a downloader that knows only the image's name cannot know how many
+    // groups there are.
     if (changes !== true && group < groupCount(manifest)) this.groups([group])
   }
 
@@ -253,7 +263,7 @@ export class Session {
     this.#groupsWanted--
   }
 
-  /** A damaged manifest ends the channel, so that the downloader asks another source. */
+  /** Yields the frames, or a `bye` if the manifest turns out to be damaged, so that the downloader asks another source. */
   *#untilDamaged(frames: () => Generator<Uint8Array>): Generator<Uint8Array> {
     try {
       yield* frames()
@@ -270,7 +280,7 @@ export class Session {
     this.#checkWhole(chunks, 0, (whole) => (whole ? this.#whole(manifest) : this.#sendHave(chunks, 0)))
   }
 
-  /** Whether this peer holds all chunks from `from` on; stops at the first that is missing. */
+  /** Checks whether this peer holds all chunks from index `from` on. It stops at the first missing chunk. */
   #checkWhole(chunks: Chunks, from: number, done: (whole: boolean) => void): void {
     const ids: ChunkId[] = []
     let at = chunks.next(from)

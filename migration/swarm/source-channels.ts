@@ -1,6 +1,6 @@
 /**
- * The peers that one download knows, and its channels to them: at most SOURCES_MAX open at once, this site's peers
- * first. A lost peer is called again after a while, a banned one never.
+ * Manages the peers that one download knows, and its channels to them. At most SOURCES_MAX channels are open at once,
+ * and this site's peers come first. A lost peer is dialled again after a backoff, unless it is banned.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import { IDLE_SOURCE_MS, RECONNECT_MS_MAX, RECONNECT_MS_MIN, SOURCES_MAX } from '../../protocols/limits.ts'
@@ -13,15 +13,16 @@ import type { SwarmPorts } from './ports.ts'
 import type { Report } from './progress.ts'
 
 /**
- * Peers that a download remembers: enough to choose from, and a limit on what a directory's answers can take of memory.
+ * The most peers that a download remembers. They are enough to choose from, and bound the memory that the directory's
+ * answers can take.
  */
 export const KNOWN_MAX = 1_024
 
-/** A peer of this site that takes longer to answer is busy, or gone. */
+/** How long dials to other sites wait for this site's peers to answer. A local peer that takes longer is busy or gone. */
 const LOCAL_FIRST_MS = 2_000
 /**
- * Peers of other sites that are called at once; one that takes longer than REMOTE_CALL_MS no longer counts. When a
- * dozen peers call a dozen each at the same moment, slow links lose so many first packets that some peers are never
+ * The most concurrent dials to other sites. A dial that takes longer than REMOTE_CALL_MS no longer counts. When a dozen
+ * peers each dial a dozen peers at the same moment, slow links lose so many first packets that some peers are never
  * reached.
  */
 const REMOTE_CALLS_MAX = 4
@@ -31,40 +32,43 @@ export type SourceChannel = {
   readonly peer: PeerId
   readonly isSameSite: boolean
   isOpening: boolean
-  /** When it was last called. */
+  /** When the source was last dialled. */
   calledMs: number
   conversation: Conversation | undefined
   retryAtMs: number
   readonly pauses: Backoff
-  /** When this peer last asked which chunks it holds; 0 before. */
+  /** When this peer last asked the source which chunks it holds, or 0 if it has not asked yet. */
   helloMs: number
-  /** It was asked for the manifest and has not refused. */
+  /** Whether the source was asked for the manifest and has not refused. */
   isAskedForManifest: boolean
-  /** It does not hold the manifest. */
+  /** Whether the source has answered that it does not hold the manifest. */
   lacksManifest: boolean
-  /** It was sent the list of missing chunks. */
+  /** Whether the source was sent the list of missing chunks. */
   hasList: boolean
-  /** The picker uses it as a source. */
+  /** Whether the picker uses the peer as a source. */
   isSource: boolean
-  /** It super-seeds, so it is told which chunks this peer gains. */
+  /** Whether the source super-seeds, and so must be told which chunks this peer gains. */
   superSeeds: boolean
-  /** How it has announced that it can send blocks. */
+  /** The source's announcement that it can send blocks, or undefined if it has made none. */
   sendsBlocks: { readonly heartbeat?: boolean | undefined } | undefined
 }
 
-/** It takes one of the SOURCES_MAX places. */
+/** Returns whether the channel occupies one of the SOURCES_MAX connection slots. */
 const isUsed = ({ isOpening, conversation }: SourceChannel): boolean =>
   isOpening || conversation !== undefined
 
 export class SourceChannels {
-  /** Until then no channel is opened to a metered site, because even that costs it kilobytes. */
+  /**
+   * Whether peers at metered sites may be dialled. It starts as false, because even opening a channel costs such a site
+   * kilobytes.
+   */
   callsMetered = false
   readonly #ports: SwarmPorts
   readonly #isBanned: (peer: PeerId) => boolean
   readonly #opened: (channel: SourceChannel) => void
   readonly #received: (channel: SourceChannel, event: SourceEvent) => void
   readonly #channels = new Map<PeerId, SourceChannel>()
-  /** Bytes of channels that are closed. */
+  /** The traffic of closed channels, for each peer. */
   readonly #closedBytes = new Map<PeerId, number>()
   #closed = false
   /** Limits what all channels receive together. */
@@ -118,13 +122,13 @@ export class SourceChannels {
     return this.#channels.get(peer)
   }
 
-  /** Peers with an open channel. */
+  /** Returns the sources whose channel is open. */
   open(): SourceChannel[] {
     return [...this.#channels.values()].filter(({ conversation }) => conversation !== undefined)
   }
 
   /**
-   * Opens channels while there are places and peers to call. Once there is a source, this site's peers go first: a
+   * Opens channels while there are free slots and peers to dial. Once there is a source, this site's peers go first: a
    * download that does not know their chunks yet would fetch the same ones from another site.
    */
   connect(nowMs: number): void {
@@ -157,15 +161,15 @@ export class SourceChannels {
     call(false, REMOTE_CALLS_MAX - channels.filter(isCalled).length)
   }
 
-  /** Whether the peer may be called now. */
+  /** Returns whether the peer may be dialled at this time. */
   #isReady(channel: SourceChannel, nowMs: number): boolean {
     if (!this.callsMetered && this.#ports.isMetered?.(channel.peer) === true) return false
     return !isUsed(channel) && channel.retryAtMs <= nowMs && !this.#isBanned(channel.peer)
   }
 
   /**
-   * Closes channels to sources that have nothing to send while other peers wait for a place. Else, with more known
-   * peers than places, the only peer that holds the rest might never be called.
+   * Closes channels to sources that have nothing to send while other peers wait for a slot. Otherwise, with more known
+   * peers than slots, the only peer that holds the remaining chunks might never be dialled.
    */
   makeRoom(nowMs: number, isIdle: (peer: PeerId) => boolean): void {
     const channels = [...this.#channels.values()]
@@ -181,7 +185,7 @@ export class SourceChannels {
     }
   }
 
-  /** Closes the channel; the peer is called again later. */
+  /** Closes the channel. The peer is dialled again after a backoff. */
   disconnect(channel: SourceChannel): void {
     const { conversation } = channel
     if (conversation === undefined) return
@@ -213,7 +217,7 @@ export class SourceChannels {
     return bytes
   }
 
-  /** Only of peers with which bytes were exchanged. */
+  /** Returns the traffic with each peer, leaving out peers without any traffic. */
   byPeer(): Report['links'][number][] {
     return [...this.#channels.values()].flatMap((channel) => {
       const wireBytes = this.#bytesOf(channel)
@@ -225,7 +229,7 @@ export class SourceChannels {
     return (this.#closedBytes.get(peer) ?? 0) + (conversation?.wireBytes() ?? 0)
   }
 
-  /** It sent a good chunk, so after its next loss the waiting time starts from the minimum. */
+  /** Resets the reconnect backoff of a source that has sent a valid chunk. */
   resetBackoff(channel: SourceChannel): void {
     channel.pauses.reset()
   }

@@ -25,11 +25,11 @@ import type { SwarmPorts } from './ports.ts'
 
 type Callbacks = {
   readonly channels: SourceChannels
-  /** The download; undefined until the missing chunks are known, and after the end. */
+  /** Returns the download's state, or undefined before the missing chunks are known and after the download has ended. */
   readonly currentDownload: () =>
     | { readonly manifest: Manifest; readonly download: DownloadState }
     | undefined
-  /** The only peers to ask; undefined: any peer. */
+  /** Returns the only peers that may be asked, or undefined if any peer may be asked. */
   readonly exclusiveSources: () => ReadonlySet<PeerId> | undefined
   /** Publishes this peer as a provider of the image. */
   readonly provide: () => void
@@ -45,7 +45,7 @@ export class SourceDiscovery {
   readonly #downloaders = new Set<PeerId>()
   readonly #startedMs: number
   readonly #tasks: Tasks
-  /** 0 until `start`. */
+  /** The time of the next search, or 0 until `start` is called. */
   #nextMs = 0
   readonly #pauses = backoff(FIND_SOURCES_MS_MIN, FIND_SOURCES_MS)
   #walkAtMs = 0
@@ -86,7 +86,7 @@ export class SourceDiscovery {
     this.#tasks.stop()
   }
 
-  /** A peer starts or stops downloading the same image from this peer. */
+  /** Records that a peer has started or stopped downloading the same image from this peer. */
   downloaderChanged(peer: PeerId, isActive: boolean): void {
     if (!isActive) this.#downloaders.delete(peer)
     else if (this.#downloaders.size < KNOWN_MAX) this.#downloaders.add(peer)
@@ -103,12 +103,12 @@ export class SourceDiscovery {
   #search(nowMs: number): void {
     const { channels, currentDownload, exclusiveSources } = this.#callbacks
     this.#nextMs = nowMs + this.#pauses.next()
-    // A walk leaves the site.
+    // A DHT walk sends traffic to other sites, so it is skipped while this site's budget is used up.
     const mayWalk = this.#ports.isSpent?.() !== true
     const isDue = nowMs >= this.#walkAtMs || currentDownload() === undefined || this.#countUnavailable() > 0
     if (isDue && mayWalk && exclusiveSources() === undefined) this.#walk(nowMs)
     if (currentDownload() === undefined) return
-    // Other peers can fetch what is here already.
+    // Publishes this peer as a provider, so that other peers can fetch the chunks that it already has.
     if (isDue && mayWalk) this.#callbacks.provide()
     // A source without the manifest may hold chunks of the image by now, and other peers have not been asked yet.
     for (const channel of channels.open())
@@ -121,7 +121,10 @@ export class SourceDiscovery {
     if (this.#mayKnowIds(peer)) this.#digest.ask(peer)
   }
 
-  /** With the ids of chunks a peer could make an image of its own out of them, and fetch that. */
+  /**
+   * Returns whether the peer may learn the image's chunk ids. With the ids, an unauthorised peer could compose an image
+   * of its own from those chunks and fetch it.
+   */
   #mayKnowIds(peer: PeerId): boolean {
     return this.#ports.mayRead?.(peer, this.#image) !== false
   }
@@ -134,7 +137,10 @@ export class SourceDiscovery {
     })
   }
 
-  /** Number of missing chunks that no known source holds. A super-seeding source holds all, but reports few. */
+  /**
+   * Counts the missing chunks that no known source holds. A super-seeding source holds all chunks, although it
+   * announces few.
+   */
   #countUnavailable(): number {
     const download = this.#callbacks.currentDownload()?.download
     if (download === undefined || download.sources.some(({ superSeeds }) => superSeeds)) return 0
@@ -145,14 +151,17 @@ export class SourceDiscovery {
     return unavailable
   }
 
-  /** Hashes of some missing chunks; only of those that no known source holds, while there are any. */
+  /**
+   * Returns the hashes of a sample of the missing chunks. While some chunks have no known source, it samples only those
+   * chunks.
+   */
   #sample(): Uint8Array {
     const current = this.#callbacks.currentDownload()
     if (current === undefined) return new Uint8Array(0)
     const { manifest, download } = current
     const { dice, holders, needed, state } = download
     const unavailable = this.#countUnavailable()
-    // Spread over the image where there are more than a list may hold.
+    // If more chunks are missing than a list may hold, the candidates are spread evenly over the image.
     const step = Math.ceil((unavailable > 0 ? unavailable : needed) / LISTED_CHUNKS_MAX)
     const indexes: number[] = []
     let seen = 0
@@ -163,10 +172,10 @@ export class SourceDiscovery {
     return sampleOf(idAt, indexes, dice).sample
   }
 
-  /** A peer without the manifest holds chunks of the image, or cannot tell: call it, and send it the list. */
+  /** Dials a peer that lacks the manifest but may hold chunks of the image, and sends it the list of missing chunks. */
   #addHolder(peer: PeerId): void {
     if (this.#callbacks.currentDownload() === undefined) return
-    // Other peers can fetch what is here already.
+    // Publishes this peer as a provider, so that other peers can fetch the chunks that it already has.
     this.#callbacks.provide()
     this.#callbacks.found(peer)
     const channel = this.#callbacks.channels.get(peer)
@@ -174,8 +183,8 @@ export class SourceDiscovery {
   }
 
   /**
-   * Sends the missing chunks to a source without the manifest, once. Includes chunks being verified, as they may be
-   * corrupt.
+   * Sends the ids of the missing chunks to a source without the manifest, once. Includes chunks being verified, as they
+   * may be corrupt.
    */
   #sendList(channel: SourceChannel): void {
     const current = this.#callbacks.currentDownload()
