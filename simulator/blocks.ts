@@ -1,5 +1,5 @@
 /**
- * Twin of the block lists and of the block workers, in memory and on virtual time. A crash loses drafts and keeps
+ * Fakes of the block lists and of the block workers, in memory and on virtual time. A crash loses drafts and keeps
  * finished lists.
  */
 import { constants, zstdDecompressSync } from 'node:zlib'

@@ -1,6 +1,6 @@
 /**
- * Twin of gossipsub on virtual time: in each topic a subscriber has a few neighbours among its connections, and passes
- * on each message that it accepts.
+ * A fake of gossipsub on virtual time: in each topic a subscriber has a few neighbours among its connections, and
+ * passes on each message that it accepts.
  */
 import type { Broadcast, Verdict } from '../protocols/broadcast.ts'
 import type { PeerId } from '../protocols/ids.ts'
@@ -12,22 +12,26 @@ type Message = {
   readonly topic: string
   readonly author: PeerId
   readonly frame: Uint8Array
-  /** A peer takes a message once, from the neighbour that delivers it first. */
+  /** The peers that have received the message. Each peer handles it once, from the neighbour that delivers it first. */
   readonly seen: Set<PeerId>
 }
 type Handler = (from: PeerId, frame: Uint8Array) => Verdict
 
 /**
- * Neighbours in a topic: a peer with fewer than `min` chooses more until it has `full`. Messages then
- * arrive as late as through gossipsub with the options of protocols/libp2p/broadcast.ts, whose peers have four neighbours:
- * `npm run calibrate`.
+ * The number of neighbours in a topic: a peer with fewer than `min` chooses more until it has `full`. These values give
+ * the same latency as gossipsub with the options of protocols/libp2p/broadcast.ts, whose peers have four neighbours.
+ * `npm run calibrate` compares the two.
  */
 const DEGREE = { min: 3, full: 4 }
-/** Of the connected subscribers those among which a peer chooses. Later ones would hardly ever get their turn. */
+/**
+ * The number of connected subscribers among which a peer chooses its neighbours. Further candidates would hardly ever
+ * be chosen.
+ */
 const CHOICE = 12
 /**
- * Signature, key, author, sequence number, topic and announcements take 244 bytes a copy. It is less here because a peer has half a
- * neighbour more, and so gets more copies.
+ * The overhead of each copy of a message. In gossipsub, signature, key, author, sequence number, topic and
+ * announcements take 244 bytes. The value is lower here because a simulated peer has half a neighbour more on average,
+ * and so gets more copies.
  */
 const ENVELOPE_BYTES = 130
 /** Gossipsub chooses neighbours in its heartbeats only. */
@@ -62,7 +66,8 @@ export class SimBroadcast implements Broadcast {
     const self = this.#transport.self
     for (const to of this.#network.topics.neighbours(message.topic, self)) {
       const connection = this.#transport.connectionTo(to)
-      // A neighbour that has it from another one gets it again, as nobody knows that.
+      // A neighbour that already has the message from another peer gets it again, because a real sender would not know
+      // that.
       if (connection === undefined || to === from || to === message.author) continue
       const end = connection.dialler.port.peer === self ? connection.dialler : connection.listener
       connection.carry(end, message.frame.length + ENVELOPE_BYTES, false, 'digests', () =>
@@ -77,7 +82,7 @@ export class SimBroadcast implements Broadcast {
     message.seen.add(self)
     const handler = this.#handlers.get(message.topic)
     if (handler === undefined || !this.#transport.allows(message.author)) return
-    // One frame for all receivers: decoders copy what they keep.
+    // All receivers share one frame, which is safe because decoders copy the data that they keep.
     const verdict = handler(message.author, message.frame)
     if (verdict === 'accept') this.#pass(message, from)
     else if (verdict === 'reject') this.#transport.blame(from, `gossip on ${message.topic}`)
@@ -93,7 +98,10 @@ export class Topics {
     this.#network = network
   }
 
-  /** The connections of `peer` have changed; without `peer`, those of any peer. */
+  /**
+   * Invalidates the cached neighbours after the connections of `peer` have changed. Without `peer`, it does so for all
+   * peers.
+   */
   changed(peer?: PeerId): void {
     for (const topic of this.#topics.values()) {
       if (peer === undefined) topic.nearest.clear()
@@ -105,14 +113,15 @@ export class Topics {
   subscribed(name: string, peer: PeerId): void {
     const topic = this.#topic(name)
     topic.subscribers.add(peer)
-    // Any of the peers connected with it may be its neighbour from now on.
+    // Any peer that is connected to the new subscriber may choose it as a neighbour, so all cached candidates are
+    // dropped.
     topic.nearest.clear()
     topic.isOutdated = true
   }
 
   /**
-   * The peers to which `peer` sends. A publisher that does not subscribe sends to a few subscribers (gossipsub's
-   * fan-out).
+   * Returns the peers to which `peer` sends the messages of a topic. A publisher that does not subscribe sends to a few
+   * subscribers (gossipsub's fan-out).
    */
   neighbours(name: string, peer: PeerId): readonly PeerId[] {
     const topic = this.#topic(name)
@@ -134,7 +143,10 @@ export class Topics {
     return topic
   }
 
-  /** A link counts for both ends, and a subscriber with too few chooses more. */
+  /**
+   * Computes the neighbours of every subscriber of a topic. A link counts for both ends, and a subscriber with too few
+   * neighbours chooses more.
+   */
   #links(name: string, topic: Topic): Map<PeerId, PeerId[]> {
     const links = new Map<PeerId, Set<PeerId>>()
     const link = (a: PeerId, b: PeerId): void => {
@@ -154,7 +166,10 @@ export class Topics {
     return new Map([...links].map(([peer, known]) => [peer, [...known].sort()]))
   }
 
-  /** The first few of the connected subscribers, in an order of the peer's own. */
+  /**
+   * Returns the candidates for a peer's neighbours: up to CHOICE connected subscribers, picked in a pseudo-random order
+   * that differs for each peer.
+   */
   #nearest(name: string, topic: Topic, peer: PeerId): readonly PeerId[] {
     const known = topic.nearest.get(peer)
     if (known !== undefined) return known
@@ -184,15 +199,15 @@ export class Topics {
 
 type Topic = {
   readonly subscribers: Set<PeerId>
-  /** Among which each peer chooses. */
+  /** The candidates among which each peer chooses its neighbours. */
   readonly nearest: Map<PeerId, readonly PeerId[]>
   links: ReadonlyMap<PeerId, readonly PeerId[]> | undefined
   madeMs: number
-  /** Subscriptions or connections have changed since. */
+  /** Whether subscriptions or connections have changed since `links` was computed. */
   isOutdated: boolean
 }
 
-/** murmur3's finaliser. */
+/** Hashes an integer with murmur3's finaliser. */
 function mix(value: number): number {
   let x = Math.imul(value ^ (value >>> 16), 0x85ebca6b)
   x = Math.imul(x ^ (x >>> 13), 0xc2b2ae35)

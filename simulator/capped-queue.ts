@@ -13,7 +13,7 @@ export class Turnstile {
     this.#buckets = buckets
   }
 
-  /** Runs `run` at once when no limit holds it back. */
+  /** Calls `run` when the rate limits allow `bytes` more, synchronously if no limit holds it back. */
   pass(bytes: number, run: () => void): void {
     this.#waiting.push({ bytes, run })
     if (!this.#waits) this.#turn()

@@ -1,4 +1,4 @@
-/** Twin of a channel: its two ends on virtual time, over a connection of its own. */
+/** A fake channel: its two ends on virtual time, over a connection of its own. */
 import { FRAME_BYTES_MAX } from '../protocols/limits.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import type { Bucket } from '../protocols/rate/bucket.ts'
@@ -7,7 +7,7 @@ import type { Channel } from '../protocols/transport.ts'
 import type { Connection, End } from './connection.ts'
 import { Turnstile } from './capped-queue.ts'
 
-/** Sent and not yet arrived: about the send buffer and the window of a stream that has grown. */
+/** The most bytes in flight on a channel: about the send buffer plus the fully grown window of a real stream. */
 const WINDOW_BYTES = 4 * FRAME_BYTES_MAX
 /** Length prefix of a frame. */
 const PREFIX_BYTES = 4
@@ -16,7 +16,7 @@ const PREFIX_BYTES = 4
 export type Caps = {
   readonly up: () => readonly Bucket[]
   readonly down: () => readonly Bucket[]
-  /** What all channels with that peer have carried. */
+  /** The bytes that all channels with the other peer have carried. */
   readonly carried: { sentBytes: number; receivedBytes: number }
 }
 
@@ -106,7 +106,7 @@ export class SimChannel implements Channel {
   close(): void {
     if (this.#ended) return
     this.#ended = true
-    // Frames that were sent before are delivered before.
+    // The close passes through the same queues as frames, so all earlier frames are delivered first.
     this.#out.pass(0, () =>
       this.#connection.carry(this.#end, 0, true, this.#purpose, () => {
         const other = this.#other()
@@ -147,7 +147,10 @@ export class SimChannel implements Channel {
     else this.#take(frame)
   }
 
-  /** The sender's window opens by the bytes taken. The acknowledgement uses bandwidth on the return path. */
+  /**
+   * Delivers a frame and acknowledges it, which opens the sender's window by the frame's size. The acknowledgement uses
+   * bandwidth on the return path.
+   */
   #take(frame: Uint8Array): void {
     const bytes = frame.length + PREFIX_BYTES
     this.#in.pass(bytes, () => {

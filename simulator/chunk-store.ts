@@ -1,7 +1,7 @@
 /**
- * Twins of the chunk store and the manifest store: on virtual time, in memory, with the same checks as on disk. A
- * crash is a power cut: synced chunks survive, and of the later ones a prefix that the seed chooses. Frames are shared
- * and never copied, so fifty peers with one image use the memory of one.
+ * Fakes of the chunk store and the manifest store: on virtual time, in memory, with the same checks as on disk. A crash
+ * is a power cut: synced chunks survive, and so does a random prefix of the unsynced chunks. Frames are shared and
+ * never copied, so fifty peers with one image use the memory of one.
  */
 import { GodwitError, failureOf, type Failure } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
@@ -43,14 +43,14 @@ import {
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 
-/** A frame in the page cache or on a fast disk. */
+/** The time to read or write a chunk in the page cache or on a fast disk. */
 const CHUNK_MS = { min: 0.05, max: 0.5 }
-/** An fsync of a small SSD. */
+/** The time of an fsync on a small SSD. */
 const SYNC_MS = { min: 1, max: 6 }
 
 type Ms = { readonly min: number; readonly max: number }
 
-/** Common to both stores: latency, faults, and no answers after a power cut. */
+/** The base of both fake stores. It simulates latency and faults, and stops answering after a power cut. */
 class SimDisk {
   /** While set, every write fails with DISK_FULL. */
   full = false
@@ -59,7 +59,10 @@ class SimDisk {
   readonly world: World
   readonly name: string
   readonly random: Random
-  /** Rises whenever something may have been deleted, so that a checker need not look each time. */
+  /**
+   * A counter that rises whenever data may have been deleted, so that a checker can skip its check while the counter is
+   * unchanged.
+   */
   losses = 0
   protected dead = false
   #freeAtMs = 0
@@ -188,7 +191,10 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
     return this.#holds.hold()
   }
 
-  /** Chunks have no files to share here, so `liveMax` does not matter and nothing is copied. */
+  /**
+   * Deletes the chunks that are neither marked nor in use. Simulated chunks share no files, so `liveMax` is ignored and
+   * nothing is copied.
+   */
   collect(collection: Collection, done: Done<Collected>): void {
     this.#holds.startCollection()
     collection.mark((marked) =>
@@ -235,13 +241,13 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
     return new Set(this.#held.keys())
   }
 
-  /** The frame of a chunk, at once. Undefined if it is missing or damaged. */
+  /** Returns the frame of a chunk synchronously, or undefined if the chunk is missing or damaged. */
   peek(id: ChunkId): Uint8Array | undefined {
     const frame = this.#held.get(id)
     return frame === DAMAGED ? undefined : frame
   }
 
-  /** Damages a stored frame. The next read finds it. */
+  /** Damages a stored chunk. The next read detects the damage. */
   damage(id: ChunkId): void {
     if (this.#held.has(id)) this.#held.set(id, DAMAGED)
   }
@@ -254,7 +260,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
     for (const id of this.#unsynced.slice(kept)) this.#held.delete(id)
   }
 
-  /** The same disk in the next life of its host. Nothing is lost without a crash. */
+  /** Returns the store as the peer finds it after a restart. Nothing is lost unless `crash` was called. */
   reopen(): SimChunkStore {
     this.dead = true
     const next = new SimChunkStore(this.world, this.name, this.#held, this.#scrubbed)
@@ -268,7 +274,7 @@ const DAMAGED = new Uint8Array()
 export class SimManifestStore extends SimDisk implements ManifestStore {
   readonly #held: Map<ImageId, Manifest>
   readonly #damaged = new Set<ImageId>()
-  /** Removed for callers, and still on the disk. */
+  /** The manifests whose removal is in progress: they are not listed, but are still on the disk. */
   readonly #leaving = new Set<ImageId>()
   /** Manifests that are not complete. */
   readonly #drafts: Map<ImageId, { readonly tree: Tree; readonly hashes: Buffer }>
@@ -288,7 +294,7 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     return [...this.#held.keys()].filter((image) => !this.#leaving.has(image)).sort()
   }
 
-  /** For checkers. */
+  /** Returns a manifest synchronously, for checkers. */
   peek(image: ImageId): Manifest | undefined {
     return this.#held.get(image)
   }
@@ -297,14 +303,14 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     return this.#held.has(image) && !this.#leaving.has(image)
   }
 
-  /** Manifests in memory have one form. */
+  /** Does nothing, because manifests in memory have only one storage format. */
   shareWhile(): void {}
 
   damaged(): ImageId[] {
     return [...this.#damaged]
   }
 
-  /** Damages a manifest, and reports it. */
+  /** Damages a manifest, so that `get` fails and `damaged` lists it. */
   damage(image: ImageId): void {
     this.#damaged.add(image)
   }
@@ -422,7 +428,7 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     this.dead = true
   }
 
-  /** The same disk in the next life of its host. Finished changes are durable. */
+  /** Returns the store as the peer finds it after a restart. Finished changes are durable. */
   reopen(): SimManifestStore {
     this.dead = true
     return new SimManifestStore(this.world, this.name, this.#held, this.#drafts)

@@ -20,7 +20,7 @@ import type { Scenario } from './scenario.ts'
 import { SCENARIOS } from './scenarios.ts'
 import { type Options as SwarmOptions, reportOf } from './swarm/report.ts'
 
-/** Failing seeds that are shrunk: each takes many runs. */
+/** The most failing seeds that are shrunk, because shrinking one seed takes many runs. */
 const SHRUNK_MAX = 3
 
 type Seeds = { seed?: number; seeds?: number; threads?: number; twice?: true; json?: true }
@@ -226,7 +226,10 @@ async function many<Job extends Range, Seed extends Report, Total extends { read
   return total.ok ? 0 : 1
 }
 
-/** Runs each seed twice. Different hashes mean that the simulation uses a clock, an order or dice from outside. */
+/**
+ * Runs each seed twice. Different hashes mean that the simulation depends on a clock, an ordering or a source of
+ * randomness outside the simulator.
+ */
 async function twice<Job extends Range, Seed extends Report, Total>(
   kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,
   job: Job,

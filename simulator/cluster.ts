@@ -1,6 +1,7 @@
 /**
- * Hosts with peers, in sites. The mesh forms as operators form it (init, tokens, joins), or with three founders, which
- * only a simulation can have. Then a scenario takes over. After every event `one-owner` is checked.
+ * A simulated cluster: hosts that run peers, grouped in sites. The mesh forms as operators form it (init, tokens,
+ * joins), or with three founders, which only a simulation can have. Then a scenario takes over. After every event
+ * `one-owner` is checked.
  */
 import { type Routine, Runner } from '../node/base/routine.ts'
 import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
@@ -25,24 +26,27 @@ import type { World } from './world.ts'
 
 export type ClusterTerms = {
   readonly sites: readonly SiteTerms[]
-  /** Of each host whose site does not say; 8 by default. */
+  /** The CPUs of each host whose site does not set its own number; 8 by default. */
   readonly cpus?: number
   readonly memoryMiB: number
   readonly images: ReadonlyMap<string, SimGuestImage>
   readonly network?: Partial<NetworkOptions>
   /**
-   * Peers of the first site that found the mesh together, as voters of the mesh's group and of the site's; 1 by
-   * default.
+   * The number of peers of the first site that found the mesh together, as voters of the mesh's group and of the
+   * site's; 1 by default.
    */
   readonly founders?: number
-  /** By the name of a host. Command lines seal secrets only with `realKeys` of peer-keys.ts. */
+  /**
+   * Returns the peer id and sealing key for a host's name. Commands can seal secrets only with `realKeys` of
+   * peer-keys.ts.
+   */
   readonly keysOf?: (name: string) => Pick<HostTerms, 'id' | 'sealing'>
 }
 
 type SiteTerms = {
   readonly name: string
   readonly peers: number
-  /** How many of them, the last ones, are witnesses. */
+  /** The number of the site's peers that are witnesses. They are the last peers of the site. */
   readonly witnesses?: number
   readonly uplink?: string
   readonly metered?: boolean
@@ -59,14 +63,14 @@ export class Cluster {
   readonly world: World
   readonly network: SimNetwork
   hosts: readonly SimHost[] = []
-  /** Voters of the mesh's group and of the first site's. */
+  /** The hosts that found the mesh. They are the first voters of the mesh's group and of the first site's group. */
   readonly founders: readonly SimHost[]
   /** Files that every host has, by path. */
   readonly images: Map<string, SimGuestImage>
   /** The folders and buckets with backups, which every host reaches. */
   readonly places = new SimPlaces()
   readonly #random: Random
-  /** Peers that have joined and run. */
+  /** The number of peers that have joined and started. */
   formed = 0
 
   constructor(
@@ -133,7 +137,10 @@ export class Cluster {
     return group === 'mesh' ? this.hosts : this.hostsOf(this.founders[0]?.terms.site ?? '')
   }
 
-  /** The founders found the mesh, and the others join a few at a time. Each tries until it succeeds. */
+  /**
+   * Forms the mesh: the founders create it, and the other hosts join a few at a time. Each host retries until it has
+   * joined.
+   */
   form(done: () => void): void {
     const [first] = this.founders
     if (first === undefined) return done()
@@ -189,7 +196,7 @@ export class Cluster {
     }
   }
 
-  /** The records that all founders write. */
+  /** Returns the part of a peer's identity that all founders share. */
   #genesis({ terms }: SimHost): Omit<Identity, 'peer' | 'peerName'> & Required<Pick<Identity, 'founders'>> {
     return {
       format: 1,
@@ -214,7 +221,7 @@ export class Cluster {
     node.ask(method, params, done as Done<unknown>)
   }
 
-  /** `ask`, with the defaults that the control socket fills in. */
+  /** Calls an operation like `ask`, but first fills in the default parameters as the control socket does. */
   type<M extends Method>(host: SimHost, method: M, params: object, done?: Done<Answer<M>>): void {
     this.ask(host, method, OPERATIONS[method].params.parse(params) as object, done)
   }
@@ -224,7 +231,7 @@ export class Cluster {
     new Runner(this.world.clock()).run(script, must)
   }
 
-  /** Cuts the links between `host` and the other hosts in `from`. @returns What heals them. */
+  /** Cuts the links between `host` and the other hosts in `from`. @returns A function that restores the links. */
   cutOff(host: SimHost, from = this.hosts): () => void {
     const others = from.filter((each) => each !== host)
     for (const { terms } of others) this.network.cut(host.terms.id, terms.id)
@@ -238,11 +245,14 @@ export class Cluster {
     else this.world.after(lookMs, () => this.awaitJob(id, lookMs, done))
   }
 
-  /** `token create` at `by` and `join` at `host`, with a new token each time until it succeeds; then `up`. */
+  /**
+   * Joins a host to the mesh and starts it. It runs `token create` at `by` and `join` at `host`, and retries with a new
+   * token until the join succeeds.
+   */
   join(host: SimHost, by: SimHost, done: () => void, attempts: JoinAttempts = { unanswered: [] }): void {
     const again = (now = attempts): void =>
       void this.world.after(AGAIN_MS, () => this.join(host, by, done, now))
-    // Where new sites are limited, only a token that names a site admits to it.
+    // If new sites are limited, a host can join a site only with a token that names that site.
     const named = by.node?.context.agreement.mesh.state.newSites === undefined ? '' : host.terms.site
     this.ask<{ token: string }>(by, 'token.create', { site: named, expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()
@@ -254,7 +264,7 @@ export class Cluster {
     })
   }
 
-  /** One `join` at the issuer of a token; then `up`. */
+  /** Makes one attempt to join through the issuer of a token, and starts the host if it succeeds. */
   joinWith(host: SimHost, token: Token, { unanswered }: JoinAttempts, done: Done<undefined>): void {
     const { id: tokenId, issuer, name = host.terms.name, secret, site = host.terms.site } = token
     const { joinListener, transport } = host.plug()
@@ -280,7 +290,7 @@ export class Cluster {
         host.remember(knownPeers(peers), logs)
         return start()
       }
-      // A host that was removed keeps its grants.
+      // A host that rejoins after its removal keeps its store, which has its grants.
       host.store.write(logs, true, () => {
         host.store = host.store.reopen()
         start()
@@ -289,7 +299,7 @@ export class Cluster {
   }
 }
 
-/** At least two sites of about `sitePeers` each. */
+/** Divides peers evenly into at least two sites of about `sitePeers` peers each. */
 export function evenSites(peers: number, sitePeers: number): SiteTerms[] {
   const count = Math.max(2, Math.round(peers / sitePeers))
   return Array.from({ length: count }, (_, n) => ({
@@ -302,7 +312,8 @@ const BASE_58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
 const LETTERS = 'abcdefghij'
 const RANDOM_LETTERS = 40
 /**
- * As long as a real peer id, and as hard to compress, because ids are a sixth of what an idle mesh sends. Ids sort as their indexes do.
+ * Returns a fake peer id. It is as long as a real id and as hard to compress, because ids are a sixth of an idle mesh's
+ * traffic. Ids sort as their indexes do.
  */
 export function peerIdOf(index: number): string {
   const dice = random(index, 'peer id')

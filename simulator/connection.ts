@@ -1,6 +1,6 @@
 /**
- * A connection between two lives of peers. It delivers bytes in order in each direction: late after packet loss, held
- * back while the path is cut. It ends when the cut lasts.
+ * A simulated connection between two peer processes. It delivers bytes in order in each direction. Bytes arrive late
+ * after packet loss, and are held back while the path is cut. The connection ends if the cut lasts.
  */
 import type { Timer } from '../protocols/clock.ts'
 import { type Purpose, purposeOf } from '../protocols/traffic.ts'
@@ -22,32 +22,32 @@ type Held = {
 type Direction = {
   readonly from: End
   readonly to: End
-  /** Arrival of the newest bytes. Later bytes arrive later. */
+  /** The arrival time of the bytes that were sent last. Later bytes never arrive before it. */
   dueMs: number
-  /** When bytes arrived that no answer has acknowledged. */
+  /** The arrival time of bytes that no answer has acknowledged yet, or -1. */
   arrivedMs: number
   held: Held[]
   heldSinceMs: number
-  /** From when on the stream of each protocol can be used. */
+  /** The time from which the stream of each protocol can be used. */
   streams: Map<string, number> | undefined
-  /** Of the end that sends in this direction. */
+  /** The keep-alive activity of the end that sends in this direction. */
   readonly activity: Activity
 }
 
-/** TCP, encryption and multiplexer. */
+/** The round trips for the handshakes of TCP, encryption and the stream multiplexer. */
 export const HANDSHAKE_ROUND_TRIPS = 3
-/** Frames sent and unacknowledged while the path is cut. The oldest are dropped, as with a full send buffer. */
+/** The most frames that are held while the path is cut. The oldest are dropped, as with a full send buffer. */
 const HELD_MAX = 1_024
 /** The keep-alive of a connection ends it after this long without an answer. */
 const GIVE_UP_MS = 8_000
-/** Two pings without an answer. */
+/** The time for two unanswered pings, after which the connection ends. */
 const PINGS_LOST_MS = 10_000
 
 export type Wire = {
   readonly world: World
   readonly links: Links
   readonly random: Random
-  /** Called for each arrival, for the event hash. */
+  /** Reports each arrival of bytes, so that it enters the run's event hash. */
   arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void
 }
 
@@ -57,13 +57,16 @@ export class Connection {
   /** Called once, when the network or a user of the connection ends it. */
   onEnd: () => void = () => {}
   onDown: () => void = () => {}
-  /** Whether neither end pings it all the time. Then only `ping` finds that it is dead. */
+  /**
+   * Returns whether neither end pings the connection regularly. In that case only a call of `ping` detects that it is
+   * dead.
+   */
   isQuiet: () => boolean = () => false
   readonly #wire: Wire
   readonly #there: Direction
   readonly #back: Direction
   #up = true
-  /** One end is dead, so healing does not restore the connection. */
+  /** Whether one end is dead, so that healing the path does not restore the connection. */
   #lost = false
   #giveUp: Timer | undefined
 
@@ -87,7 +90,10 @@ export class Connection {
     return (life === this.dialler.life ? this.#there : this.#back).activity
   }
 
-  /** @returns Whether it is answered. If not, the connection ends unless its path heals soon. */
+  /**
+   * Pings the other end. @returns Whether the ping is answered. If it is not, the connection ends unless its path heals
+   * soon.
+   */
   ping(): boolean {
     const { world, links } = this.#wire
     const [a, b] = [this.dialler.port, this.listener.port]
@@ -109,7 +115,10 @@ export class Connection {
     this.#send(direction, { bytes, bulk, purpose, run }, 0)
   }
 
-  /** Opens the stream of a protocol unless it is open, which takes a round trip. @returns From when on it can be used. */
+  /**
+   * Opens the stream of a protocol unless it is open, which takes a round trip. @returns The time from which the stream
+   * can be used.
+   */
   openStream(protocol: string, from: End): number {
     const { world, links } = this.#wire
     const direction = from === this.dialler ? this.#there : this.#back
@@ -123,12 +132,13 @@ export class Connection {
     return openMs
   }
 
-  /** As `carry`, over the stream of a protocol. */
+  /** Works like `carry`, but first waits until the protocol's stream is open. */
   carryOn(protocol: string, from: End, bytes: number, run: () => void): void {
     const { world } = this.#wire
     const purpose = purposeOf(protocol)
     const openMs = this.openStream(protocol, from)
-    // A frame sent in the very moment of opening is scheduled too, so that it does not overtake those that have waited.
+    // A frame sent at the very moment when the stream opens is scheduled too, so that it does not overtake the frames
+    // that have waited.
     if (world.nowMs > openMs) this.carry(from, bytes, false, purpose, run)
     else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, purpose, run))
   }
@@ -154,7 +164,7 @@ export class Connection {
     }
   }
 
-  /** Loses everything in flight. */
+  /** Closes the connection and drops all bytes in flight. */
   close(): void {
     if (!this.#up) return
     this.#up = false
@@ -163,7 +173,10 @@ export class Connection {
     this.onDown()
   }
 
-  /** The host of `dead` is silent from now on. The other end learns it at once when `told`, else by its keep-alive. */
+  /**
+   * Marks one end as dead. With `told`, the other end learns of it after the link's latency. Otherwise it finds out
+   * through its keep-alive.
+   */
   lose(dead: End, told: boolean): void {
     if (!this.#up || this.#lost) return
     this.#lost = true
@@ -180,7 +193,8 @@ export class Connection {
     const { world, links } = this.#wire
     const due = links.dueMs(direction.from.port, direction.to.port, bytes, bulk, purpose)
     const opposite = direction === this.#there ? this.#back : this.#there
-    // An answer that leaves at once carries the acknowledgement, which was counted as a packet of its own.
+    // An immediate answer piggybacks the TCP acknowledgement, so the separate packet that was charged for the
+    // acknowledgement is refunded.
     if (opposite.arrivedMs === world.nowMs)
       links.charge(direction.from.port, direction.to.port, -PACKET_HEADERS_BYTES, purpose)
     opposite.arrivedMs = -1

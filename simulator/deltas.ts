@@ -1,4 +1,7 @@
-/** Twin of the deltas of recovery points. They have the real format, and the blocks of whole chunks, because simulated guests write those. */
+/**
+ * A fake of the deltas of recovery points. The deltas have the real format. They always hold all blocks of a chunk,
+ * because simulated guests write whole chunks.
+ */
 import { type Routine, type Runner, waitFor } from '../node/base/routine.ts'
 import type { CapturedDisk, Deltas, Resolved } from '../node/drivers/disks.ts'
 import { readBytes, storeBytes } from '../node/features/points/host/attachments.ts'

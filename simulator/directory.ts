@@ -1,6 +1,6 @@
 /**
- * Twin of the provider records on virtual time. A lookup finds the providers that messages can reach from the caller.
- * As in a DHT, a record takes a while to spread, and outlives a provider that crashed.
+ * A fake of the DHT's provider records on virtual time. A lookup finds the providers that messages can reach from the
+ * caller. As in a DHT, a record takes a while to spread, and outlives a provider that crashed.
  */
 import type { Directory } from '../protocols/directory.ts'
 import type { PeerId } from '../protocols/ids.ts'
@@ -36,7 +36,8 @@ export class SimDirectory implements Directory {
     const isEnough = records.find(key, self).length >= limit
     const lookupMs = isEnough ? records.lookups.firstRecordMs(self, key) : records.lookups.wholeMs(self, key)
     const found = (): void => {
-      // A lookup that times out has mostly found a provider: it asks the nearest peers first.
+      // A lookup that times out still returns providers, because a real lookup asks the nearest peers first and has
+      // usually found a provider by then.
       const peers = records.find(key, self)
       done(ok(random.shuffle(peers).slice(0, limit)))
     }
@@ -59,7 +60,7 @@ export class Records {
     let providers = this.#keys.get(key)
     if (providers === undefined) this.#keys.set(key, (providers = new Map()))
     const known = providers.get(peer)
-    // The provider looks up the peers that are to hold the record.
+    // A new record becomes visible only after the provider has looked up the peers that are to hold it.
     const fromMs = known?.fromMs ?? this.#network.world.nowMs + this.lookups.wholeMs(peer, key)
     providers.set(peer, { fromMs, goneMs: undefined })
   }

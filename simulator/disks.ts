@@ -1,9 +1,9 @@
 /**
- * Twin of the disks of a host: overlays of whole chunks on the images of its chunk store. Finished changes survive a
+ * A fake of the disks of a host: overlays of whole chunks on the images of its chunk store. Finished changes survive a
  * crash of the peer and a power cut; calls in progress are lost.
  *
- * A merge moves no chunk here. It has the effects that the peer can see: the disk needs the image of its content in place of the one
- * that it was made from, and the host is told to discard that one.
+ * A merge moves no chunk here. It has the effects that the peer can see: the disk needs the image of its content in
+ * place of the image that it was made from, and the host is told to discard the old image.
  */
 import { hash } from 'node:crypto'
 import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
@@ -41,9 +41,9 @@ import { addedDisks } from '../node/vm/disk-state.ts'
 import type { DiskChange } from '../node/vm/disk-slots.ts'
 import { unknownFolderFailure } from '../node/vm/disks-folder.ts'
 
-/** To make an overlay or rename a folder. */
+/** The time to create an overlay or rename a folder. */
 const CHANGE_MS = 8
-/** To materialise a base, for each chunk that is not zeros. */
+/** The time per chunk to materialise a base. */
 const CHUNK_MS = 0.05
 
 export type Disk = {
@@ -51,19 +51,22 @@ export type Disk = {
   readonly bytes: number
   /** The chunks of the base. Like a base file, they stay when the chunk store drops them. */
   readonly frames: ReadonlyMap<ChunkId, Uint8Array | undefined>
-  /** The chunk of the base where guests count. */
+  /** The base's content of the chunk to which guests write their counter. */
   readonly counter: Uint8Array | undefined
-  /** Chunks written since. */
+  /** The chunks written since the disk was made, by index. */
   readonly written: Map<number, Uint8Array>
-  /** Of a disk that `change` has made: what `madeFrom` has in its place. */
+  /** For a disk that `change` has made, the images that `madeFrom` reports instead of the disk's base. */
   readonly standsFor?: readonly string[]
-  /** The newest renewal of its VM's disks. */
+  /** The id of the newest renewal of the VM's disks. */
   readonly renewal?: string | undefined
-  /** The image that it had at its last merge. It needs that one, and no longer `base`. */
+  /** The image of the disk's content at its last merge. The disk needs this image instead of `base`. */
   merged?: ImageId
   /** When a merge last looked at this disk. */
   mergedMs?: number
-  /** The last scheduled point of its running guest, with the chunks that were written by then. `merged`: the image of a merge since. */
+  /**
+   * The last scheduled recovery point of the disk's running guest, with the chunks written by then. `merged` is the
+   * image of a merge after that point.
+   */
   point?: { readonly id: string; readonly written: Disk['written']; merged?: ImageId } | undefined
 }
 
@@ -73,7 +76,7 @@ export type LateWrites = {
   readonly variables: Uint8Array | undefined
 }
 
-/** What one file system has. */
+/** The contents of one file system that can be mounted as the disks folder. */
 type Folder = {
   readonly vms: Map<VmId, Disk[]>
   readonly kept: Map<
@@ -85,13 +88,13 @@ type Folder = {
   readonly variables: Map<VmId, Uint8Array>
   /** VMs with their disks in the pool. */
   readonly pooled: Set<VmId>
-  /** Their disks, while that is away. */
+  /** The disks of the VMs in the pool, while the pool is unmounted. */
   readonly hidden: Map<VmId, Disk[]>
 }
 
 export const neededBy = ({ base, merged }: Disk): ImageId => merged ?? base.image
 
-/** The images that a disk was made from, once it is merged. */
+/** Returns the images that a merged disk was made from and no longer needs. */
 export const outgrownBy = ({ base, merged, standsFor = [] }: Disk): ImageId[] =>
   merged === undefined ? [] : [base.image, ...standsFor]
 
@@ -106,29 +109,35 @@ const emptyFolder = (): Folder => ({
   hidden: new Map(),
 })
 
-/** It shows the mounted folder only if that is the one which the host has accepted. */
+/**
+ * The disk state of a host, which outlives the peer. It shows the contents of the mounted folder only if the host has
+ * accepted that folder.
+ */
 type Shelf = Folder & {
   mounted: Folder
   accepted: Folder
-  /** VMs whose guest has opened the disks, each with what writes the guest's count to them. */
+  /** The VMs whose guest has opened its disks, each with a function that flushes the guest's counter to disk. */
   readonly open: Map<VmId, () => void>
-  /** Of the disks that a scheduled point could store as a delta, each one with a multiple of this number gets its image at once. */
+  /** One in this many of the captures that could be stored as a delta is stored as a full image instead. */
   imageEvery: number
-  /** How many disks could have been stored as a delta. */
+  /** The number of captures so far that could have been stored as a delta. */
   deltaTurns: number
-  /** Where containers count. */
+  /** The slot of the disk to which each container writes its counter. */
   readonly slots: Map<VmId, number>
-  /** Extra time to make the disks of a VM: seconds for some gigabytes. */
+  /** Extra time that making a VM's disks takes. Real disks of a few gigabytes take seconds. */
   prepareMs: number
-  /** While set, no disk is made, and none takes a chunk that it has not written before. */
+  /**
+   * Whether the file system is full. No disk can then be made, and a disk accepts writes only to chunks that it has
+   * written before.
+   */
   isFull: boolean
   /** A disk that is written is merged this often. */
   mergeMs: number
   /** How many disks of VMs, and of synchronous copies, have been merged. */
   readonly merges: { vms: number; copies: number }
-  /** The disks of the synchronous copies that may be merged now (pairing.ts). */
+  /** Returns the disks of the synchronous copies that may be merged now (pairing.ts). */
   copies: () => Disk[]
-  /** The name of its one pool, if it has one. */
+  /** The name of the host's only pool, if it has a pool. */
   pool: string | undefined
   isPoolAway: boolean
 }
@@ -140,11 +149,11 @@ export class SimDisks implements Disks {
   readonly #runner: Runner
   readonly #stores: Stores
   readonly #shelf: Shelf
-  /** Lost when the peer ends. */
+  /** The disks that are staged for each VM. They are lost when the peer's process ends. */
   readonly #staged = new Map<VmId, Disk[]>()
   #dead = false
   #store: StoreAccess | undefined
-  /** The pool in a VM's spec. */
+  /** Returns the pool that a VM's spec asks for. */
   wishOf: (vm: VmId) => string | undefined = () => undefined
   readonly deltas: Deltas
   readonly upkeep: Upkeep = {
@@ -205,14 +214,17 @@ export class SimDisks implements Disks {
     else pooled.delete(vm)
   }
 
-  /** @param isMade Also for disks that belong there. */
+  /**
+   * Returns a failure if the VM's disks are in a pool that is missing. @param isMade Also fail if new disks would have
+   * to be made in that pool.
+   */
   poolFailure(vm: VmId, isMade = false): Failure | undefined {
     const { hidden, isPoolAway, pool } = this.#shelf
     const isAway = hidden.has(vm) || (isMade && isPoolAway && this.wishOf(vm) === pool)
     return isAway ? { code: 'IO', path: `/${pool}`, why: `pool ${pool} is missing` } : undefined
   }
 
-  /** Of a host whose guests are off. @returns What mounts it again. */
+  /** Unmounts the pool. The host's guests must be off. @returns A function that mounts the pool again. */
   unmountPool(): () => void {
     const { hidden, pooled, vms } = this.#shelf.accepted
     this.#shelf.isPoolAway = true
@@ -244,7 +256,7 @@ export class SimDisks implements Disks {
     this.#change(vm, changes, { renewal }, done)
   }
 
-  /** As `change`, while the guest runs. */
+  /** Works like `change`, but while the guest runs. */
   changeOpen(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void {
     this.#change(vm, changes, { isOpen: true }, done)
   }
@@ -286,7 +298,7 @@ export class SimDisks implements Disks {
     if (!this.#shelf.open.has(vm)) this.#settle(vm)
     const adopt = (made: Disk[]): unknown[] => {
       this.#staged.delete(vm)
-      // Of two concurrent calls the first one's disks stay.
+      // If two calls run concurrently, the disks of the first call are kept.
       const there = this.#shelf.vms.get(vm) ?? []
       const disks = [...there, ...made.slice(there.length)]
       if (there.length === 0) this.#shelf.origins.set(vm, origin)
@@ -354,7 +366,10 @@ export class SimDisks implements Disks {
     return false
   }
 
-  /** @param isThere False once the disk was deleted, set aside or replaced, which ends its merge. @returns Whether it was merged. */
+  /**
+   * Merges one disk. @param isThere Returns false once the disk was deleted, archived or replaced, which ends the
+   * merge. @returns Whether the disk was merged.
+   */
   *#merge(disk: Disk, isThere: () => boolean): Routine<boolean> {
     if (!isThere()) return false
     const { point } = disk
@@ -369,7 +384,7 @@ export class SimDisks implements Disks {
     return true
   }
 
-  /** Disks of no VM yet. */
+  /** Makes disks that do not belong to a VM yet. */
   make(sources: DiskState, done: Done<Disk[]>): void {
     this.#runner.run(this.#makeAll(sources), done)
   }
@@ -552,13 +567,13 @@ export class SimDisks implements Disks {
     })
   }
 
-  // For guests
+  // Methods for simulated guests
 
   isBroken(vm: VmId): boolean {
     return this.#shelf.vms.get(vm)?.some(({ base }) => isBrokenImage(base)) === true
   }
 
-  /** The disk that the next three mean, where it is not the first. */
+  /** Selects the disk on which `readChunk`, `chunkLength` and `writeChunk` work. The default is the VM's first disk. */
   countOn(vm: VmId, slot: number): void {
     if (slot > 0) this.#shelf.slots.set(vm, slot)
   }
@@ -567,13 +582,16 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.get(vm)?.[this.#shelf.slots.get(vm) ?? 0]
   }
 
-  /** The content of a chunk: what was written, else the base's chunk where guests count. */
+  /**
+   * Returns the content written to a chunk. For the chunk with the guest's counter, it falls back to the base's
+   * content.
+   */
   readChunk(vm: VmId, index: number): Uint8Array | undefined {
     const disk = this.#counting(vm)
     return disk?.written.get(index) ?? (index === COUNTER_CHUNK ? disk?.counter : undefined)
   }
 
-  /** Bytes of a chunk; 0 when the disk has no such chunk. */
+  /** Returns the size of a chunk in bytes, or 0 if the disk has no such chunk. */
   chunkLength(vm: VmId, index: number): number {
     const disk = this.#counting(vm)
     return disk === undefined ? 0 : lengthAt(disk, index)
@@ -583,7 +601,7 @@ export class SimDisks implements Disks {
     this.#counting(vm)?.written.set(index, content)
   }
 
-  /** @param images Of an earlier capture. */
+  /** Returns what a guest has written since an earlier capture. @param images The images of that capture. */
   writesSince(vm: VmId, images: readonly ImageId[]): LateWrites {
     const chunks = (this.#shelf.vms.get(vm) ?? []).map(({ written }, slot) => {
       const captured = this.#stores.manifests.peek(images[slot] ?? '')
@@ -600,7 +618,7 @@ export class SimDisks implements Disks {
     if (variables !== undefined) this.#shelf.variables.set(vm, variables)
   }
 
-  /** @param flush Writes what the guest has counted so far. */
+  /** Marks a VM's disks as opened by its guest. @param flush Writes the guest's current counter to disk. */
   hold(vm: VmId, flush: () => void): void {
     this.#shelf.open.set(vm, flush)
   }
@@ -610,9 +628,12 @@ export class SimDisks implements Disks {
     for (const disk of this.#shelf.vms.get(vm) ?? []) disk.point = undefined
   }
 
-  // For the host
+  // Methods for the simulated host
 
-  /** Hides all disks and kept copies. @returns What brings them back, and hides those that were made meanwhile. */
+  /**
+   * Unmounts the disks folder, which hides all disks and kept copies. @returns A function that mounts it again, and so
+   * hides any disks that were made meanwhile.
+   */
   unmount(): () => void {
     const { mounted } = this.#shelf
     this.#mount(emptyFolder())
@@ -628,12 +649,12 @@ export class SimDisks implements Disks {
     Object.assign(this.#shelf, { mounted }, mounted === this.#shelf.accepted ? mounted : emptyFolder())
   }
 
-  /** The peer's process ends now, and its calls get no answer. */
+  /** Simulates a crash of the peer's process: calls in progress get no answer. */
   crash(): void {
     this.#dead = true
   }
 
-  /** The same disks in the next life of the peer, with the stores of that life. */
+  /** Returns the same disks for the peer's next process, with the stores of that process. */
   reopen(stores: Stores): SimDisks {
     this.#dead = true
     return new SimDisks(this.#world, stores, this)
@@ -661,7 +682,7 @@ export function contentAt(disk: Disk, index: number): Uint8Array | undefined {
   return id === undefined ? Buffer.alloc(length) : contentOf({ id, frame: disk.frames.get(id) as Uint8Array })
 }
 
-/** Bytes of a chunk; 0 beyond the end of the disk. */
+/** Returns the size of a chunk in bytes, or 0 beyond the end of the disk. */
 export function lengthAt({ base: { chunkBytes }, bytes }: Disk, index: number): number {
   return index < chunkCount({ bytes, chunkBytes }) ? chunkLength({ bytes, chunkBytes }, index) : 0
 }

@@ -1,4 +1,4 @@
-/** Twin of a driver with all parts. Its guests and disks outlive the peer, so the host keeps them. */
+/** A fake driver with all optional parts. Its guests and disks outlive the peer, so the simulated host keeps them. */
 import type { Driver } from '../node/drivers/driver.ts'
 import { STAGES } from '../node/drivers/moment.ts'
 import { failed, ok } from '../protocols/outcome.ts'
@@ -47,7 +47,7 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
     plug: (vm, plugs, done) => hypervisor.plug(vm, plugs, done),
     transfer: simGuestTransfer(world, { name: host.terms.name, hypervisor, transport, engine }),
     files({ name, path }, _, done) {
-      // Its disks have no file systems.
+      // Simulated disks have no file systems, so no file is ever found.
       world.after(0, () => done(failed({ code: 'NO_FILE', vm: name, path })))
       return { resume() {}, cancel() {} }
     },
@@ -57,7 +57,10 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
   }
 }
 
-/** Twin of the driver of containers: the same disks, without live moves and copies. QEMU's twin runs and lists its guests. */
+/**
+ * Returns a fake of the container driver, which has the same disks but no live moves or synchronous copies. The fake
+ * QEMU driver runs and lists its guests.
+ */
 export function simContainers({
   guests,
   pairing: _pairing,

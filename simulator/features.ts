@@ -1,4 +1,7 @@
-/** Virtual time cannot wait for `import()`. So a simulated peer gets the module that a row of features.ts names through `require`. */
+/**
+ * Loads the modules of features.ts synchronously with `require`, because a simulated peer on virtual time cannot wait
+ * for `import()`.
+ */
 import { createRequire } from 'node:module'
 import type { Module } from '../node/ports.ts'
 

@@ -1,6 +1,6 @@
 /**
- * Publishes revisions of one fleet in a simulated mesh, with the requests of `godwit apply`. A simulated guest counts on its first disk,
- * so that is the data disk here, and the second is replaced.
+ * Publishes revisions of one fleet in a simulated mesh, with the requests of `godwit apply`. A simulated guest writes
+ * its counter to its first disk, so that is the data disk here, and updates replace the second disk.
  */
 import { writeRevision } from '../node/features/fleets/rules/revision-file.ts'
 import type { Revision } from '../node/features/fleets/rules/revision.ts'
@@ -19,38 +19,38 @@ const RETRY_MS = 500
 
 export type Release = {
   readonly sites: readonly string[]
-  /** Keys of the fleet's document. */
+  /** The `update` section of the fleet's file. */
   readonly update: object
   readonly count?: number
   readonly memoryMiB?: number
   readonly prune?: readonly string[]
   readonly isBroken?: boolean
-  /** Of its system image. */
+  /** The number of data chunks in the revision's system image. */
   readonly chunks?: number
 }
 
 export class SimFleet {
   readonly data = simGuestImage({ ...SIZE, seed: 0 })
-  /** By the id of their file; also those whose publication got no answer. */
+  /** The uploaded revisions by the id of their file, including revisions whose publication got no answer. */
   readonly #sent = new Map<string, { readonly revision: Revision; readonly isBroken: boolean }>()
   readonly #cluster: Cluster
   readonly #office: SimHost
   readonly #project: string
   #releases = 0
 
-  /** @param office Where the operator types. */
+  /** @param office The host on which the operator types commands. */
   constructor(cluster: Cluster, office: SimHost, project = 'default') {
     this.#cluster = cluster
     this.#office = office
     this.#project = project
   }
 
-  /** As the mesh's leader has it. */
+  /** Returns the fleet's record from the state of the mesh's leader. */
   agreed(): MeshFleet | undefined {
     return fleetNamed(this.#cluster.leader('mesh')?.node?.context.agreement.mesh.state ?? {}, FLEET)
   }
 
-  /** Sites that run a broken image now, and were in the first wave of no broken revision. */
+  /** Returns the sites that run a broken image although they were not in the first wave of any broken revision. */
   brokenBeyondPilots(): string[] {
     const broken = [...this.#sent.values()].filter(({ isBroken }) => isBroken)
     return this.#cluster.hosts
@@ -59,7 +59,7 @@ export class SimFleet {
       .filter((site) => broken.every(({ revision }) => revision.sites[site]?.wave !== 1))
   }
 
-  /** With a new system image. Tries until it succeeds, or the next one is published. */
+  /** Publishes a revision with a new system image. It retries until it succeeds, or until `publish` is called again. */
   publish(release: Release, done: (revision: Revision) => void = () => {}): void {
     const { count = 1, isBroken = false, memoryMiB = 64, prune = [], sites, update } = release
     const seed = ++this.#releases
@@ -117,7 +117,7 @@ export class SimFleet {
     plan()
   }
 
-  /** Unless the host's site has it. @returns Its name. */
+  /** Imports an image at a host, unless the host's site already has it. @returns The image's name. */
   importImage(host: SimHost, image: SimGuestImage): string {
     const name = `image-${image.manifest.image.slice(0, 8)}`
     this.#cluster.images.set(name, image)
@@ -133,7 +133,7 @@ export class SimFleet {
   }
 }
 
-/** In the log of the host's site. */
+/** Returns the fleet's report from the log of the host's site. */
 export const reportAt = ({ node }: SimHost): FleetReport | undefined =>
   fleetAt(node?.context.agreement.site.state ?? {}, FLEET).head.report
 

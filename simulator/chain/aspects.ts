@@ -1,11 +1,15 @@
-/** A VM as a flat list of what operators can change of it. An item of a list is an aspect of its own, so that a lost one shows. */
+/**
+ * Flattens a VM into *aspects*: the properties that operators can change. Each item of a list is an aspect of its own,
+ * so that a lost item is noticed.
+ */
 import type { Vm } from './shops.ts'
 
-/** An aspect that a VM lacks reads as empty. */
+/** A VM's changeable properties by name. A property that the VM lacks counts as an empty string. */
 export type Aspects = Readonly<Record<string, string>>
 
 export function aspectsOf({ host, record, spec }: Vm): Aspects {
-  // The site writes the first two keys, and renames dependencies along with their VMs.
+  // Three keys are left out because the site changes them itself: it writes `applied` and `removedDisks`, and updates
+  // `dependsOn` when a VM is renamed.
   const {
     applied: _applied,
     removedDisks: _removed,

@@ -24,9 +24,12 @@ export type Finding = {
   readonly what: string
 }
 
-/** Between two looks of the checkers. Guests are also looked at whenever one starts or ends. */
+/** The interval at which the checkers run. Guests are also checked whenever a guest starts or ends. */
 const LOOK_MS = 500
-/** For how long a fault that has ended still explains why a guest is not as a command has left it. */
+/**
+ * The time after the end of a fault during which a guest is excused for not being in the state that a command asked
+ * for.
+ */
 const AFTERMATH_MS = 15_000
 
 export class Chain {
@@ -36,21 +39,21 @@ export class Chain {
   readonly data: Data
   readonly coverage = new Coverage()
   readonly script: Step[] = []
-  /** The first of each rule and subject. A run goes on after one. */
+  /** The first violation of each rule for each subject. A run continues after a violation. */
   readonly findings: Finding[] = []
   readonly #changes: Changes
   readonly #results: Results
   readonly #rollouts: Rollouts
   readonly #takeovers: Takeovers
   readonly #addresses = new Addresses()
-  /** The faults that last, by what ends each. */
+  /** The hosts that each active fault affects, keyed by the function that ends the fault. */
   readonly #faults = new Map<() => void, readonly SimHost[]>()
   /** When the last fault of each host has ended. */
   readonly #healedMs = new Map<SimHost, number>()
   #guestChanges = 0
   #lookedMs = 0
 
-  /** @param folder An empty one, for what commands export. */
+  /** @param folder An empty folder for the files that commands export. */
   constructor(world: World, shops: number, folder: string) {
     this.shops = new Shops(world, shops)
     this.terminals = new Terminals(world, { cwd: folder, env: { PAY: 'secret' } })
@@ -86,7 +89,8 @@ export class Chain {
     if (named !== undefined)
       this.flag('id for a name', order.command, `${named.terms.name}: ${lastWords(ran)}`)
     if (ran.code !== 0) return ran
-    // A simulated peer keeps exported disks in memory, and `vm import` looks for their files.
+    // A simulated peer keeps exported disks in memory, but `vm import` looks for their files, so empty files stand in
+    // for them.
     for (const { method, params } of exchanges)
       if (method === 'point.export') writeFileSync((params as { path: string }).path, '')
     this.#changes.succeeded(order)
@@ -96,7 +100,10 @@ export class Chain {
     return ran
   }
 
-  /** Does nothing to a host that is off, or has a fault already. @returns What ends the fault early. */
+  /**
+   * Injects the named fault into a host for `forMs`, unless the host is off or already has a fault. @returns A function
+   * that ends the fault early.
+   */
   strike(host: SimHost, name: string, forMs: number): () => void {
     const { shops } = this
     const fault = FAULTS[name]
@@ -130,7 +137,7 @@ export class Chain {
     for (const end of this.#faults.keys()) end()
   }
 
-  /** Runs after every event. */
+  /** Runs the checkers that are due. It is called after every simulated event. */
   check(): void {
     const { changes, nowMs } = this.shops.world
     if (changes !== this.#guestChanges) {
@@ -180,7 +187,7 @@ export class Chain {
   #writeOff(host: SimHost): void {
     const { shops } = this
     shops.dead.add(host)
-    // A snapshot may have followed its VM to this host since the last look.
+    // A snapshot may have followed its VM to this host since the last check.
     this.#results.look()
     this.#results.died(host)
     this.data.died(host, (id, volume) => {
@@ -194,7 +201,10 @@ export class Chain {
     })
   }
 
-  /** A host that was removed is switched off for good. Nothing is written off: the removal has said that nothing is lost. */
+  /**
+   * Switches a removed host off for good. The checkers still expect all data, because the successful removal promised
+   * that nothing is lost.
+   */
   #carryAway(name: string): void {
     const host = this.shops.cluster.host(name.split('/').at(-1) ?? '')
     this.shops.dead.add(host)

@@ -1,6 +1,7 @@
 /**
- * What the operators of a chain type. Every operation that changes something is reached by some row, which
- * test/simulations/chain.test.ts checks. What a command may change, and what its success promises, is in meanings.ts.
+ * The tables of commands that the simulated operators of a chain of shops type. Every operation that changes something
+ * is reached by some row, which test/simulations/chain.test.ts checks. What a command may change, and what its success
+ * promises, is in meanings.ts.
  */
 import { freeVolumes } from '../../node/state/volumes.ts'
 import { slotted } from '../../node/vm/disk-slots.ts'
@@ -14,22 +15,28 @@ import { drawSpec, fleetFile, type Till } from './traits.ts'
 export type Desk = {
   readonly shops: Shops
   readonly dice: Random
-  /** Where the command is typed. */
+  /** The host on which the command is typed. */
   readonly at: SimHost
-  /** The VM that the operator is busy with, and how the command names it. It may have been deleted. */
+  /** The VM that the operator is working on, which may have been deleted. `name` is how the command refers to it. */
   readonly vm: Vm
   readonly name: string
   readonly till: Till
-  /** A name that was never used. */
+  /** Returns a name that was never used before. */
   readonly fresh: (prefix: string) => string
 }
 
-/** How often it is typed, relative to the others of its table; and the line, unless there is nothing to type it about. */
+/**
+ * A kind of command: its weight relative to the other rows of its table, and a function that draws a command line. The
+ * function returns no line if the command does not apply.
+ */
 export type Row = readonly [weight: number, draw: (desk: Desk) => string | false | undefined]
 
 /** Every site has VMs of these names. */
 export const NAMES = ['db', 'web', 'app']
-/** More of them add cost, and meet less often. */
+/**
+ * The average number of VMs per site above which operators create no more. More VMs would cost time, and commands would
+ * hit the same VM less often.
+ */
 const VMS_PER_SITE = 2.5
 
 const maybe = ({ dice }: Desk, flags: string, chance = 0.3): string => (dice.chance(chance) ? flags : '')
@@ -210,7 +217,7 @@ export const ON_A_VM: readonly Row[] = [
   ],
 ]
 
-/** For a VM whose host has been silent for a while. */
+/** The commands for a VM whose host has been unreachable for a while. */
 export const ON_A_LOST_VM: readonly Row[] = [
   [5, (d) => `vm failover ${d.vm.address} --force --yes`],
   [1, (d) => `vm failover --host ${d.vm.host.terms.name} --force --yes`],
@@ -300,7 +307,7 @@ export const ON_THE_MESH: readonly Row[] = [
   [1, (d) => withOne(d, Object.keys(meshOf(d)?.tokens ?? {}).slice(-1), (id) => `token revoke ${id}`)],
 ]
 
-/** Commands that make sense in this order, at one peer. */
+/** Sequences of commands that are typed in order at one peer. */
 export const ERRANDS: readonly (readonly string[])[] = [
   [
     'image import extra /extra --format raw',

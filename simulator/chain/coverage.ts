@@ -1,11 +1,14 @@
-/** Which operations have succeeded in a run, which keys of a spec its guests have had, which moments it has reached, and what a batch of runs has left out. */
+/**
+ * Tracks coverage: the operations that have succeeded in a run, the spec keys that its guests have had, and the moments
+ * of a disk merge that it has reached. It also lists what a batch of runs has missed.
+ */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { storedSpec } from '../../node/vm/spec.ts'
 import { MERGE_MOMENTS } from '../merge-moments.ts'
 import type { Exchange } from '../terminals.ts'
 import type { Guest } from './shops.ts'
 
-/** Operations that change something, and keys of a spec, that take no part, by the reason. */
+/** The mutating operations and spec keys that the chain does not cover, grouped by the reason. */
 export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
   'They lead into a guest, and a simulated one has no system.': [
     'vm.console',
@@ -29,12 +32,13 @@ export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
 }
 
 export class Coverage {
-  /** Operations, keys and moments. */
+  /** The operations, spec keys and moments of a disk merge that this run has covered. */
   readonly reached = new Set<string>()
   readonly #specs = new WeakSet<object>()
 
   typed(exchanges: readonly Exchange[], code: number): void {
-    // The answer of an operation that starts a job says nothing yet. The exit status of its command does.
+    // Operations count only if their command exits with 0, because an operation that starts a job answers before the
+    // job has succeeded.
     for (const { method, outcome, params } of code === 0 ? exchanges : [])
       if (outcome.ok && (params as { dryRun?: boolean }).dryRun !== true) this.reached.add(method)
   }
@@ -48,11 +52,11 @@ export class Coverage {
   }
 }
 
-/** All that has to take part: `vm.move`, `spec.disks.volume`, `copy merged`. */
+/** Returns everything that the chain must cover, such as `vm.move`, `spec.disks.volume` and `copy merged`. */
 export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
   const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')
-  // A removed disk has the keys of a disk.
+  // The keys of a removed disk are left out, because they are the same as the keys of any disk.
   return [...operations, ...keys.filter((key) => !key.startsWith('spec.removedDisks.')), ...MERGE_MOMENTS]
 }
 
@@ -69,7 +73,7 @@ function keysOf({ items, properties = {} }: Schema, path: string): string[] {
   ])
 }
 
-/** An empty list or map is only a default. */
+/** Returns the paths of all keys that are set in a value. An empty list or map is only a default, and does not count. */
 function keysIn(value: unknown, path: string): string[] {
   if (value === undefined || value === null) return []
   if (Array.isArray(value)) return value.flatMap((item) => keysIn(item, path))

@@ -1,9 +1,10 @@
 /**
- * What follows the faults. Whatever is wrong then, `status` has to name, and what it advises has to lead out.
+ * The final phase of a run, after the faults have ended. `status` must report every remaining problem, and following
+ * its advice must solve the problem.
  *
  *   calm ──▶ status names all ──▶ its advice is typed ──▶ a host of armed VMs loses power ──▶ every disk is read
  *
- * In some seeds a host is slow all the while. That is no excuse for any of these steps.
+ * In some seeds a host is slow all the while. Every step must succeed all the same.
  */
 import { describeFailure } from '../../protocols/errors.ts'
 import { decodeToken } from '../../protocols/join/token.ts'
@@ -26,23 +27,29 @@ import { OFFICE, type Vm } from './shops.ts'
 import { endUpgrades } from './upgrades.ts'
 
 const POLL_MS = 5_000
-/** For peers to find each other again, and for commands to end. */
+/** The time that peers get to find each other again, and commands to finish. */
 const CALM_MS = 25_000
-/** For how long something may be wrong before `status` says so. Another site learns of it with the next digest. */
+/**
+ * The time for which a problem may exist before `status` reports it. Other sites learn of a problem only with the next
+ * digest.
+ */
 const UNNAMED_MS = 90_000
-/** The time that a piece of advice gets, and all of it together. */
+/** The time allowed for one command that `status` advises, and for following all of its advice. */
 const ADVICE_MS = { each: 20_000, all: 120_000 }
-/** A lease, a start, and the VMs that a VM depends on. */
+/** The time allowed for a takeover: for the lease to expire, and for the VM and its dependencies to start. */
 const TAKEOVER_MS = 60_000
 const READ_MS = 90_000
-/** In seeds. */
+/** One seed in this many ends with the loss of the office site. */
 const THEFTS_EVERY = 6
 const SLOW_SHARE = 0.3
-/** Of dead hosts. */
+/** The probability that a dead host is replaced by a spare. */
 const SPARE_SHARE = 0.35
-/** For a new generation of the site's log, and the downloads of a spare. */
+/** The time that a spare gets to start a new generation of the site's log and to finish its downloads. */
 const SPARE_MS = 120_000
-/** In a minute with a slow host. Two raise the election timeout as far as it goes, and each may split the votes once. */
+/**
+ * The most Raft terms that a site may use in a minute with a slow host. Two elections raise the election timeout to its
+ * maximum, and each may split the votes once.
+ */
 const SLOW_TERMS_MAX = 4
 
 export async function ending(chain: Chain): Promise<void> {
@@ -91,7 +98,7 @@ async function slowDown(chain: Chain): Promise<void> {
   if (terms > SLOW_TERMS_MAX) chain.flag('slow is broken', site, `it has elected ${terms} times`)
 }
 
-/** For the trace of a seed that has failed. */
+/** Writes the output of `status` and of some list commands into the trace of a failed seed. */
 async function recordLists(chain: Chain): Promise<void> {
   for (const line of ['status', 'vm list -o wide', 'volume list', 'fleet status till']) {
     const { out } = await chain.terminals.type(officeOf(chain), line.split(' '))
@@ -101,7 +108,10 @@ async function recordLists(chain: Chain): Promise<void> {
 
 const officeOf = ({ shops }: Chain): SimHost => shops.cluster.host(`${OFFICE}-1`)
 
-/** Each ailment passes, or `status` names it at the office and at its own site. */
+/**
+ * Checks that each problem of a VM either goes away or is reported by `status`, both at the office and at the VM's own
+ * site.
+ */
 async function checkNamed(chain: Chain): Promise<void> {
   const { shops } = chain
   let unnamed = ailmentsOf(chain).flatMap((ailment) =>
@@ -124,7 +134,10 @@ async function checkNamed(chain: Chain): Promise<void> {
     )
 }
 
-/** Only an operator can know that a host never returns. These are the manual's steps for that. */
+/**
+ * Follows the manual's steps for a host that is lost for good. They are not automatic, because only an operator can
+ * know that a host will never return.
+ */
 async function bury(chain: Chain, host: SimHost): Promise<void> {
   const { shops, terminals } = chain
   const { id, name, site } = host.terms
@@ -153,7 +166,10 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
   shops.close(site)
 }
 
-/** One command at the office, and a box that is only switched on. @returns False if that command is refused. */
+/**
+ * Replaces a dead host with a spare, which takes one command at the office and switching the spare on. @returns False
+ * if that command is refused.
+ */
 async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const { shops, terminals } = chain
   const office = officeOf(chain)
@@ -163,7 +179,7 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   if (code !== 0) return false
   const box = shops.unbox(dead)
   shops.world.record(`${box.terms.name} is its spare`)
-  // The scenario tells hosts by their names.
+  // The spare joins under a name of its own, because the scenario identifies hosts by name.
   const token = { ...must(decodeToken(out)), name: box.terms.name }
   const joined = await terminals.wait<Outcome<undefined>>((done) =>
     shops.cluster.joinWith(box, token, { unanswered: [] }, done),
@@ -181,7 +197,10 @@ async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   return true
 }
 
-/** A new box joins and the dead one is removed. What becomes of its VMs is left to the advice of `status`. */
+/**
+ * Joins a new host and removes the dead host. The dead host's VMs are recovered later, by following the advice of
+ * `status`.
+ */
 async function replace(chain: Chain, dead: SimHost): Promise<void> {
   const { shops, terminals } = chain
   const office = officeOf(chain)
@@ -195,7 +214,10 @@ async function replace(chain: Chain, dead: SimHost): Promise<void> {
   await checkNamed(chain)
 }
 
-/** @returns Whether all VMs are well. */
+/**
+ * Types the commands that `status` advises until no VM has a problem or time runs out. @returns Whether all VMs are
+ * healthy.
+ */
 async function followAdvice(chain: Chain): Promise<boolean> {
   const { shops } = chain
   const office = officeOf(chain)
@@ -231,7 +253,8 @@ async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }:
       at,
       words.includes('--group') ? (words[words.indexOf('--group') + 1] ?? '') : MESH_GROUP,
     )
-  // Any other command that works on a host would work on the real one.
+  // Other commands that act directly on a host are skipped, because they would act on the real machine that runs the
+  // simulation.
   if (program !== 'godwit' || command?.worksOn !== undefined) return
   const asks = command !== undefined && optionsOf(command).some(({ flags }) => flags.includes('--yes'))
   const vm = chain.shops.vmAt(words[2] ?? '')
@@ -241,7 +264,7 @@ async function takeAdvice(chain: Chain, { next: [program, ...words], on, text }:
   await type(chain, at, { words: asks ? [...filled, '--yes'] : filled })
 }
 
-/** *Armed* means that the standby starts the VM. */
+/** Cuts the power of a host with armed VMs, and checks that their standbys start them. */
 async function pullPlug(chain: Chain): Promise<void> {
   const { shops } = chain
   const armed = [...shops.vms().values()].filter(
@@ -264,11 +287,11 @@ async function pullPlug(chain: Chain): Promise<void> {
   await chain.terminals.sleep(2 * POLL_MS)
 }
 
-/** Gives a guest to each disk and volume that has none, so that the checker of data sees them all. */
+/** Starts a guest on each disk and volume that no guest is using, so that the data checker sees them all. */
 async function readEverything(chain: Chain): Promise<void> {
   const { data, shops } = chain
   const sinceMs = shops.world.nowMs
-  // A VM that is reported already may not start at all.
+  // The disks of a VM that already has a finding are skipped, because that VM may not start at all.
   const unseen = () =>
     data
       .unseenSince(sinceMs)
@@ -278,7 +301,7 @@ async function readEverything(chain: Chain): Promise<void> {
   const sites = [...new Set(shops.up().map(({ terms }) => terms.site))]
   let round = 0
   await until(chain, READ_MS, async () => {
-    // A site may refuse a fork by the VM's own rules of placement.
+    // Each round tries another site, because the VM's placement rules may make a site refuse the fork.
     const forkSite = sites[round++ % sites.length]
     const others = round > 1 ? await otherNames(chain) : undefined
     const lines = unseen().flatMap(({ vm, ...last }) => {
@@ -291,7 +314,7 @@ async function readEverything(chain: Chain): Promise<void> {
         .find((each) => each.site === site && volume !== undefined && volumeIn(each.record, volume))
       // A volume that its site no longer knows has left with its VM, perhaps under another name.
       const holder = named ?? (free === undefined ? shops.vms().get(vm) : undefined)
-      // Of a VM and its fork only one runs at a time.
+      // A VM and its fork cannot run at the same time, so the running twin is stopped first.
       const reader = holder?.id ?? free?.lostWith?.vm
       const twin = shops
         .guests()
@@ -299,7 +322,7 @@ async function readEverything(chain: Chain): Promise<void> {
       if (twin !== undefined) return `vm stop ${twin.vm} --kill`
       if (holder?.spec.barred !== undefined) return `vm set ${holder.address} --no-barred`
       if (holder !== undefined) return `vm restart ${holder.address} --kill`
-      // The manual's way to a volume that only the standby of a dead host has.
+      // The manual says to use a fork to reach a volume that only the standby of a dead host has.
       if (free?.lostWith !== undefined && shops.dead.has(shops.hostOf(free.host) as SimHost))
         return `vm failover ${free.lostWith.vm} --as read-${volume} --to ${forkSite} --force --yes`
       const disks = [{ image: 'base' }, { volume, sizeMiB: 1 }]
@@ -315,7 +338,7 @@ async function readEverything(chain: Chain): Promise<void> {
     chain.flag('last copy', `${disk.site}/${disk.name}`, `no guest can read its ${nameOf(disk)}`)
 }
 
-/** By `site/name` of a lost volume, the one in which `volume list` says to look for its data. */
+/** Maps the `site/name` of each lost volume to the volume in which `volume list` says to look for its data. */
 async function otherNames(chain: Chain): Promise<Map<string, string | undefined>> {
   const { out } = await chain.terminals.type(officeOf(chain), ['volume', 'list', '--json'])
   const { items = [] } = JSON.parse(out || '{}') as { items?: VolumeView[] }
@@ -326,7 +349,10 @@ async function otherNames(chain: Chain): Promise<Map<string, string | undefined>
 
 type Place = { readonly site: string; readonly volume: string | undefined }
 
-/** A volume may have come to another site with its VM, under another name, and have been detached there before any guest had it. */
+/**
+ * Returns the current site and name of a volume. It may have moved to another site with its VM, been renamed, and been
+ * detached there before any guest used it.
+ */
 function placeOf({ data, shops }: Chain, vm: string, last: Place): Place {
   const [site = last.site, { volume }] = [data.siteOf(vm), last]
   const namesAt = (at: string): string[] => shops.stateOf(at)?.volumes?.map(({ name }) => name) ?? []
@@ -346,12 +372,12 @@ async function problemsAt({ terminals }: Chain, host: SimHost): Promise<ProblemV
   return out === '' ? [] : (JSON.parse(out) as { item: { problems: ProblemView[] } }).item.problems
 }
 
-/** By the VM's name, or as a problem of its whole host or site. */
+/** Returns whether a problem in `status` refers to a VM, either by name or as a problem of the VM's whole host or site. */
 function names(
   { kind, level, next, text, title, vms = [] }: ProblemView,
   { address, host, record, site }: Vm,
 ): boolean {
-  // These report what has happened, and not that something is wrong.
+  // These two kinds report a past event, not a current problem.
   if (kind === 'taken-over' || kind === 'recovered-site') return false
   const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true

@@ -1,18 +1,21 @@
-/** What goes wrong in a chain. A fault strikes one host, or its whole site, and returns what ends it. */
+/**
+ * The faults that a chain injects. A fault strikes one host or its whole site, and returns a function that ends the
+ * fault.
+ */
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
 import { byHand } from '../scenarios/split/interventions.ts'
 import { OFFICE, type Shops } from './shops.ts'
 
 type Fault = {
-  /** How often it strikes, relative to the others. */
+  /** How often this fault is chosen, relative to the other faults. */
   readonly weight: number
-  /** The hosts that the others no longer hear. */
+  /** Whether the fault makes the host, or its whole site, unreachable for other peers. */
   readonly silences?: 'host' | 'site'
   strike(host: SimHost, shops: Shops): (() => void) | void
 }
 
-/** A tenth of a core. */
+/** The factor by which a slow host is slowed down, which leaves it a tenth of a CPU core. */
 export const SLOWNESS = 10
 const DAY_MS = 86_400_000
 
@@ -101,7 +104,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       return () => (places.isDown = false)
     },
   },
-  // An operator takes the others for lost, and they are not.
+  // An operator recovers the site's log in the mistaken belief that the other hosts are lost.
   'site-log-recovered': {
     weight: 0.3,
     silences: 'host',
@@ -114,14 +117,14 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     weight: 0.2,
     silences: 'host',
     strike(host, shops) {
-      // The command refuses that at a limited site.
+      // `raft recover` refuses to recover the mesh's log at a limited site.
       if (!shops.areLimited || host.terms.site === OFFICE) recoverLog(shops, host, MESH_GROUP)
       return unplug(host, shops)
     },
   },
 }
 
-/** `godwit raft recover`, which works on the folder of a stopped peer. */
+/** Simulates `godwit raft recover`, which works on the data folder of a stopped peer. */
 export function recoverLog(shops: Shops, host: SimHost, group: string): void {
   if (group !== MESH_GROUP) shops.recovered.add(group.replace('site/', ''))
   byHand(host, (up) => host.recover(group, up))
@@ -132,7 +135,7 @@ function cutPower(host: SimHost): () => void {
   return () => start(host)
 }
 
-/** A host that was going to sleep stays asleep. */
+/** Starts a host again after a fault, unless the host was going to sleep. */
 function start(host: SimHost): void {
   if (!host.power.isOff) host.start()
 }

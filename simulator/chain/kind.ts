@@ -1,4 +1,4 @@
-/** The chain as a kind of simulation: one seed, the sum of a batch, and both as text. */
+/** Defines the chain as a kind of simulation: how to run one seed, how to sum up a batch, and how to print both. */
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'
 import { leftOut } from './coverage.ts'
@@ -45,7 +45,10 @@ export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>
   },
 }
 
-/** The shortest script found that breaks the first rule that a seed has broken. */
+/**
+ * Shrinks the script of a failed seed, and returns as text the shortest script found that reproduces its first
+ * violation.
+ */
 export async function shrunk(
   { shops }: Terms,
   { findings: [first], script, seed }: ChainReport,

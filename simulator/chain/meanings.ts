@@ -1,31 +1,37 @@
 /**
- * What a command line says that it does, as the manual has it. The checkers go by this table and never by the product's code. A command
- * without a row may change nothing of any VM.
+ * The table of what each command does according to the manual. The checkers go by this table and never by the product's
+ * code. A command without a row may change nothing of any VM.
  */
 import type { Vm } from './shops.ts'
 
-/** The arguments after the command's name, and the value of a flag: empty for a switch. */
+/**
+ * A parsed command line. `rest` has the arguments after the command's name. `flag` returns a flag's value, which is
+ * empty for a switch.
+ */
 export type Args = { readonly rest: readonly string[]; readonly flag: (name: string) => string | undefined }
 
 export type Meaning = {
-  /** The VMs that it is about: by their names, or all that pass a test. */
+  /** The VMs that the command affects, as a list of names or as a predicate. */
   readonly about: readonly string[] | ((vm: Vm) => boolean)
-  /** Aspects of those VMs (aspects.ts) that have this value after its success. */
+  /** The values that properties of the affected VMs (aspects.ts) must have after the command has succeeded. */
   readonly sets?: Readonly<Record<string, string>>
-  /** Aspects that it may change besides. */
+  /** Matches further properties of the VMs that the command may change. */
   readonly touches?: RegExp
-  /** Its effects may come long after its success. */
+  /** Whether the command may take effect long after it has succeeded. */
   readonly isLasting?: boolean
-  /** It takes their disks back to an earlier state. */
+  /** Whether the command rolls the VMs' disks back to an earlier state. */
   readonly goesBack?: boolean
-  /** It gives up the guests that they have, which may run on beside new ones. */
+  /** Whether the command abandons the VMs' current guests, which may then keep running beside new guests. */
   readonly forces?: boolean
-  /** What it may destroy: `disk 2`, `volume data`, `snapshot s1`, `history`, `backups`. */
+  /**
+   * Matches the data that the command may destroy, such as `disk 2`, `volume data`, `snapshot s1`, `history` or
+   * `backups`.
+   */
   readonly destroys?: RegExp
 }
 
 const ALL = /./
-/** What a recovery point brings back. */
+/** Matches the properties of a VM that restoring a recovery point may change. */
 const HARDWARE =
   /^(?!exists|name|host|wanted|tag |services|labels|placement|dependsOn|failover|protect\.|backup )/
 const DISKS = /^(disks|volume )/
@@ -35,12 +41,15 @@ const hostNamed =
   (name = '') =>
   (vm: Vm): boolean =>
     name.split('/').at(-1) === vm.host.terms.name
-/** Other sites do not learn of a move inside a site that is cut off. */
+/**
+ * Selects the VMs whose current or previous host has this name. The previous host counts because other sites do not
+ * learn of a move inside a site that is cut off.
+ */
 const lastSeenOn =
   (name = '') =>
   ({ formerHost, host }: Vm): boolean =>
     [host, formerHost].some((each) => each?.terms.name === name.split('/').at(-1))
-/** A host is named after its site. */
+/** Selects the VMs in the site of the named host. A host's name begins with the name of its site. */
 const besideHost =
   (name = '') =>
   (vm: Vm): boolean =>
@@ -67,7 +76,7 @@ const balanced = ({ flag }: Args): Meaning => ({
   isLasting: true,
 })
 
-/** Of `vm set` and `vm protect`. */
+/** The effect of each flag of `vm set` and `vm protect`. */
 const FLAGS: Readonly<Record<string, (value: string) => Omit<Meaning, 'about'>>> = {
   cpus: (cpus) => ({ sets: { cpus } }),
   memory: () => ({ touches: /^memoryMiB/ }),
@@ -126,7 +135,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     touches: ALL,
     destroys: /^(disk|snapshot|history)/,
     forces: flag('force') !== undefined,
-    // Its volumes go on from the standby's copy.
+    // After a forced deletion, the VM's volumes continue from the standby's copy, which may be older.
     goesBack: flag('force') !== undefined,
   }),
   'vm snapshot create': ({ rest }) => ({ about: rest[0]?.split(',') ?? [] }),
@@ -139,7 +148,8 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
   'vm replica delete': (args) => ({ about: first(args) }),
   'vm backup': ({ flag, rest }) => {
     const every = flag('off') ?? flag('every')
-    // A VM that had the rule of its site gets a copy of it.
+    // `protect.every` may change too, because a VM that followed its site's protection rule gets its own copy of that
+    // rule.
     return {
       about: rest,
       ...(every !== undefined && { sets: { [`backup ${flag('to')}`]: every }, touches: /^protect\.every/ }),
@@ -157,7 +167,7 @@ const MEANINGS: Readonly<Record<string, (args: Args) => Meaning>> = {
     flag('drill') === undefined
       ? { about: atSite(rest[0]), touches: ALL, goesBack: true, forces: true }
       : { about: [] },
-  // The spare acts on it when it joins.
+  // A token with `--replaces` takes effect later, when the spare joins.
   'token create': ({ flag }) =>
     flag('replaces') === undefined
       ? { about: [] }

@@ -1,4 +1,7 @@
-/** The commands that were typed, which VMs each has named, and how it has ended. The checkers ask here what was allowed. */
+/**
+ * Records the commands that were typed, the VMs that each has named, and its outcome. The checkers look up here which
+ * changes were allowed.
+ */
 import { isMethod, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { SimHost } from '../host.ts'
 import type { Exchange } from '../terminals.ts'
@@ -11,20 +14,23 @@ export type Order = ReturnType<typeof meaningOf> & {
   readonly text: string
   readonly at: SimHost
   readonly typedMs: number
-  /** The VMs that it has named at any time until its end, each as it was then. */
+  /** The VMs that the command has referred to at any time while it ran, each in its state at that time. */
   readonly vms: Map<string, Vm>
-  /** `unknown`: it may have had its effect, or may still have it. */
+  /** The command's outcome. `unknown` means that it may have taken effect, or may still do so. */
   end: 'none' | 'done' | 'refused' | 'unknown'
   endedMs: number
 }
 
-/** What a checker reports to. `subject` is the address of a VM, or the name of a host. */
+/** The function with which a checker reports a violation. `subject` is the address of a VM, or the name of a host. */
 export type Flag = (rule: string, subject: string, what: string) => void
 
 /** Exit statuses that say that nothing was done: invalid, denied, not found. */
 const REFUSALS = new Set([2, 3, 8])
 
-/** Failures that say the same. Their exit status is also that of a change whose end is unknown. */
+/**
+ * The failure codes which mean that nothing was done. Their exit status does not show this, because a change with an
+ * unknown outcome has the same status.
+ */
 const REFUSING_CODES =
   /^(HOST_ALIVE|HOST_SILENT|SITE_ALIVE|SITE_JUST_SILENT|TWIN_RUNS|VM_UNKNOWN|VOLUME_REFUSED|VOLUME_STRANDED|NAME_TAKEN)$/
 
@@ -69,7 +75,10 @@ export class Orders {
     else order.end = REFUSALS.has(code) && order.vms.size <= 1 ? 'refused' : 'unknown'
   }
 
-  /** A name may come to mean another VM while its command runs. */
+  /**
+   * Resolves the VM names of unfinished commands again, because a name may come to mean another VM while its command
+   * runs.
+   */
   look(): void {
     const vms = this.#shops.vms()
     if (vms === this.#seen) return
@@ -78,7 +87,7 @@ export class Orders {
     for (const order of this.all) if (order.end === 'none' || order.isLasting === true) this.#resolve(order)
   }
 
-  /** Those that have named the VM, and may have had an effect since that time. */
+  /** Returns the commands that have named the VM and may have had an effect since `sinceMs`. */
   about(vm: string, sinceMs = 0): Order[] {
     return this.all.filter(
       ({ end, endedMs, isLasting, vms }) =>
@@ -100,14 +109,14 @@ export class Orders {
 
   #resolve({ about, at, command, vms }: Order): void {
     const present = [...this.#shops.vms().values()]
-    // Backups and replicas outlive their VM, and keep the name that it had.
+    // Former VMs count too, because backups and replicas outlive their VM and keep its old name.
     const former = [...this.#known.values()]
     const named = (name: string): Vm[] => {
       const isMeant = ({ address, id }: Vm): boolean =>
         [id, address].includes(name) || address === `${at.terms.site}/${name}`
       const found = present.filter(isMeant)
       if (found.length > 0 && !/^(backup prune|vm replica)/.test(command)) return found
-      // A VM that was created from a backup also has the backups of the one before it.
+      // A VM that was created from a backup also owns the backups of its predecessor.
       const isEarlierSelf = ({ id }: Vm): boolean =>
         command === 'backup prune' &&
         !this.#shops.vms().has(id) &&

@@ -1,27 +1,28 @@
 /**
- * Long sequences on one VM that single draws seldom bring about: it is protected, changed, and then gets other disks or another host.
- * Every change meets every upset, before or after it has reached the guest, and whether or not the standby has learnt of it.
+ * Plays *plots*: long sequences on one VM that independent random commands seldom produce. The VM is protected, then
+ * changed, and then hit by an *upset* that gives it other disks or another host. Every change is combined with every
+ * upset, before or after the change has reached the guest, and whether or not the standby has learnt of it.
  */
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
 import { OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
 
-/** What the week lends to a plot. */
+/** The helpers with which a plot acts on the simulation. week.ts provides them. */
 export type Stage = {
   readonly shops: Shops
   readonly dice: Random
-  /** As the log has it now. */
+  /** Returns the VM as its site's log currently records it. */
   readonly vm: () => Vm
   /** The VM's address when the plot began. */
   readonly name: string
   readonly fresh: (prefix: string) => string
   readonly revision: (image: string) => string
   readonly type: (line: string, at?: SimHost) => Promise<void>
-  /** Types other lines, one after the other, while a peer works on the first. */
+  /** Types the command `first`, and types other commands one after another while a peer works on it. */
   readonly race: (first: string, other: (turn: number) => string) => Promise<void>
-  /** @returns What ends the fault early. */
+  /** Injects a fault into a host. @returns A function that ends the fault early. */
   readonly strike: (host: SimHost, fault: string, forMs: number) => () => void
-  /** Waits that long, or until the condition holds. */
+  /** Waits for `ms`, or until `isOver` returns true. */
   readonly wait: (ms: number, isOver?: () => boolean) => Promise<void>
 }
 
@@ -29,10 +30,10 @@ type Act = (stage: Stage) => Promise<void>
 type Protection = 'none' | 'snapshot' | 'replica' | 'far-replica' | 'copy' | 'armed'
 type Upset = { readonly after: readonly Protection[]; readonly act: Act; readonly mayBeStale?: true }
 
-/** By then the product takes a silent host for lost. */
+/** The time by which Godwit considers a silent host lost. */
 const LOST_MS = 28_000
 const OUTAGE_MS = 45_000
-/** For a copy to get in sync, or a revision to arrive. */
+/** The time allowed for a standby copy to get in sync, or for a fleet's revision to arrive. */
 const SETTLING_MS = 20_000
 const SNAPSHOT = 's0'
 
@@ -76,7 +77,7 @@ const attach: Act = ({ fresh, name, type }) => type(`vm set ${name} --volume ${f
 const detach: Act = ({ name, type, vm }) =>
   type(`vm set ${name} --remove-volume ${vm().spec.disks.find(({ volume }) => volume)?.volume}`)
 
-/** Of a VM that has a volume. */
+/** The changes that a plot can make to a VM, which must have a volume. */
 const CHANGES: Readonly<Record<string, Act>> = {
   attach,
   detach,
@@ -105,7 +106,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   },
 }
 
-/** Of the fleet's VM at the pilot. */
+/** The updates that a plot can make to the fleet's VM at the pilot site, which is the rollout's first wave. */
 const UPDATES: Readonly<Record<string, Act>> = {
   async 'broken revision'({ revision, shops, type, vm, wait }) {
     await type(revision('broken'))
@@ -117,7 +118,10 @@ const UPDATES: Readonly<Record<string, Act>> = {
   },
 }
 
-/** Strikes the VM's host, and types the line once the host counts as lost. */
+/**
+ * Returns an action that injects one of the faults into the VM's host, and types the command once the host counts as
+ * lost.
+ */
 const lose =
   (faults: readonly string[], line?: (stage: Stage) => string): Act =>
   async (stage) => {

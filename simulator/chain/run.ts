@@ -20,7 +20,7 @@ import { Week } from './week.ts'
 
 export type Terms = {
   readonly shops: number
-  /** In place of the week that the seed draws. */
+  /** A script to replay instead of the random commands and faults that the seed would generate. */
   readonly script?: readonly Step[] | undefined
   readonly isTraced?: boolean
 }
@@ -39,16 +39,16 @@ export type ChainReport = {
     readonly writes: number
     readonly merges: number
   }
-  /** See coverage.ts. */
+  /** The operations, spec keys and moments of a disk merge that the run has covered (coverage.ts). */
   readonly reached: readonly string[]
-  /** The week, if it has failed. */
+  /** The commands and faults of the run if it has failed, and otherwise an empty list. */
   readonly script: readonly Step[]
   readonly trace: readonly string[]
 }
 
-/** The week begins at this virtual time, unless the mesh takes longer to form. */
+/** The virtual time at which commands and faults begin, unless the mesh takes longer to form. */
 const OPENING_MS = 20_000
-/** Far more than a week and all waits of its ending. */
+/** The limit on a run's virtual time, far more than its commands and all waits of its final phase need. */
 const RUN_MS_MAX = 3_600_000
 const TRACE_LINES_MAX = 100_000
 
@@ -99,7 +99,7 @@ export async function runChain(
   }
 }
 
-/** What every script can count on. */
+/** Forms the mesh, and sets up the images, labels, project, network and repositories on which every script can rely. */
 async function prepare({
   coverage,
   shops: { areLimited, cluster, sites, world },

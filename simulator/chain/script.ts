@@ -1,5 +1,6 @@
 /**
- * What happens to a chain, as text. A seed writes a script while it runs, and a script can be run again, whole or in part:
+ * The text format of a chain's commands and faults. A seed writes a script while it runs, and a script can be run
+ * again, whole or in part:
  *
  *     20.000 office-1$ godwit vm create db --site hill -f - <<< '{"disks":[{"image":"base"}]}'
  *     31.250 hill-1! power-cut 14s
@@ -11,7 +12,10 @@ type Typing = When & Line
 type Strike = When & { readonly fault: string; readonly forMs: number }
 export type Step = Typing | Strike
 
-/** A command line without `godwit`. No word has a space, and a document for standard input follows `<<<`. */
+/**
+ * Parses a command line without the leading `godwit`. Words cannot contain spaces, and a document for standard input
+ * follows `<<<`.
+ */
 export function lineOf(text: string): Line {
   const [command = '', stdin] = text.split(' <<< ')
   return { words: command.trim().split(/ +/), stdin: stdin?.slice(1, -1) }
@@ -27,7 +31,7 @@ export function printStep(step: Step): string {
   return `${(step.atMs / 1_000).toFixed(3)} ${step.host}${what}`
 }
 
-/** Skips empty lines and comments. @throws Error for any other line that is no step. */
+/** Parses a script, skipping empty lines and comments. @throws Error for any other line that is not a step. */
 export function readScript(text: string): Step[] {
   const lines = text.split('\n').map((line) => line.trim())
   return lines.filter((line) => line !== '' && !line.startsWith('#')).map(readStep)

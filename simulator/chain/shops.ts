@@ -1,4 +1,4 @@
-/** The hosts of a chain, and what an observer sees of them who may look everywhere: guests, disks and the logs of the sites. */
+/** The hosts of a chain, and the ground truth about them: their guests, their disks and the logs of their sites. */
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
 import { fleetOfVm } from '../../node/state/site-fleets.ts'
 import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
@@ -14,9 +14,12 @@ import type { World } from '../world.ts'
 
 export const OFFICE = 'office'
 export const FLEET = 'till'
-/** Folders that all hosts have mounted. */
+/** The folders for backup repositories, which all hosts have mounted. */
 export const PLACES = ['/nas', '/usb']
-/** Files that every host has. Guests of `broken` fail every check, and those of `app` are containers. */
+/**
+ * The images that every host can import. Guests of `broken` fail every check, and the `app` images are container
+ * images.
+ */
 const FILES = [
   'base',
   'disc',
@@ -34,9 +37,9 @@ const FILES = [
 ]
 export const sourceOf = (image: string): string =>
   image.startsWith('app') ? `docker://registry.example/${image}:1` : `/${image}`
-/** Shops of three, two and one hosts. A larger chain repeats them. */
+/** The names of the shops, which have three, two and one hosts. A larger chain repeats this pattern. */
 const SHOPS = ['harbour', 'hill', 'cove']
-/** In one of so many seeds the smallest shop pays for its bytes. */
+/** In one seed of this many, the smallest shop has a metered uplink. */
 const METERED_EVERY = 7
 const CHUNK_BYTES = 4_096
 
@@ -49,11 +52,11 @@ export type Vm = {
   readonly formerHost: SimHost | undefined
   readonly spec: VmSpec
   readonly record: SiteVm
-  /** A fleet updates it, whatever it has been renamed to. */
+  /** Whether a fleet manages the VM, even if the VM was renamed. */
   readonly isOfFleet: boolean
 }
 
-/** `life` differs after each boot and each move. */
+/** A running guest. `life` is a different object after each boot and each move. */
 export type Guest = {
   readonly vm: string
   readonly host: SimHost
@@ -63,14 +66,17 @@ export type Guest = {
   readonly isPaused: boolean
 }
 
-/** How often a host merges a disk or a copy: between most commands, or so seldom that some VMs have moved before their first merge. */
+/**
+ * The intervals from which each host draws how often it merges a disk or a copy. With the shortest, it merges between
+ * most commands. With the longest, some VMs move before their first merge.
+ */
 const MERGES_MS = [10_000, 10_000, 30_000, 90_000]
 
 export class Shops {
   readonly world: World
   readonly cluster: Cluster
   readonly sites: readonly string[]
-  /** Hosts that a fault keeps from the others, and since when. */
+  /** The hosts that a fault has made unreachable, each with the time at which the fault began. */
   readonly away = new Map<SimHost, number>()
   /** Hosts that never return. */
   readonly dead = new Set<SimHost>()
@@ -78,9 +84,12 @@ export class Shops {
   readonly recovered = new Set<string>()
   /** When each host last woke from a suspend. */
   readonly wokeMs = new Map<SimHost, number>()
-  /** In half of the seeds only the office is trusted. */
+  /** Whether the shops are limited sites, so that only the office is trusted. This is so in half of the seeds. */
   readonly areLimited: boolean
-  /** `site other` for each role of a limited site that somebody has ever tried to grant. */
+  /**
+   * Every role that an operator has tried to grant to a limited site, as that site's name, a space, and the name of the
+   * site that it may command.
+   */
   readonly grants = new Set<string>()
   readonly #logs = new Map<string, { generation: number; index: number; state: SiteState; vms: Vm[] }>()
   readonly #defects: ReadonlyMap<string, Defect>
@@ -109,7 +118,7 @@ export class Shops {
     for (const host of this.cluster.hosts) this.#equip(host)
   }
 
-  /** A new box for the site of that host. It has yet to join. */
+  /** Adds a new host to the site of the given host. The new host has not joined the mesh yet. */
   unbox({ terms }: SimHost): SimHost {
     const name = `${terms.site}-${this.cluster.hostsOf(terms.site).length + 1}`
     const host = this.cluster.add({ ...terms, name, ...realKeys(name) })
@@ -118,7 +127,7 @@ export class Shops {
   }
 
   #equip(host: SimHost): void {
-    // Not every host of a site can start every VM.
+    // A site's third host has no bridge, so that not every host can start every VM.
     const bridges = host.terms.name.endsWith('-3') ? [] : ['br0']
     const hardware = ['x86-64', 'arm64', 'arm64-uefi', 'tpm', 'secure-boot']
     host.abilities = {
@@ -140,7 +149,7 @@ export class Shops {
     if (host.terms.metered === true) host.budget = { bytes: 2 ** 50, day: 1 }
   }
 
-  /** Hosts at which an operator can type. */
+  /** Returns the running hosts, on which an operator can type commands. */
   up(site?: string): SimHost[] {
     const hosts = site === undefined ? this.cluster.hosts : this.cluster.hostsOf(site)
     return hosts.filter(({ power, running }) => running && !power.isOff)
@@ -155,13 +164,16 @@ export class Shops {
     return this.cluster.hosts.find(({ terms }) => terms.id === id)
   }
 
-  /** The newest state that any host of the site has had. */
+  /** Returns the newest state of a site's log that any of its hosts has had. */
   stateOf(site: string): SiteState | undefined {
     this.#readLogs()
     return this.#logs.get(site)?.state
   }
 
-  /** By id. The same map is returned until a log changes. Of a VM in two logs, the record with the higher epoch counts. */
+  /**
+   * Returns all VMs by id. The same map is returned until a log changes. If two logs have a VM, the record with the
+   * higher epoch counts.
+   */
   vms(): ReadonlyMap<string, Vm> {
     this.#readLogs()
     return this.#vms
@@ -203,7 +215,8 @@ export class Shops {
       const known = this.#logs.get(site)
       // A forced failover recovers the log too, if the site has no majority.
       if (known !== undefined && generation > known.generation) this.recovered.add(site)
-      // Of two rival generations the higher one does not always win.
+      // Another generation counts only once most of the site's hosts follow it, because the higher of two rival
+      // generations does not always win.
       const isNewer =
         known?.generation === generation
           ? index > known.index

@@ -2,7 +2,7 @@
 import type { Finding } from './chain.ts'
 import { printStep, type Step } from './script.ts'
 
-/** Each is a run of a second or a few. */
+/** The most attempts to shrink a script. Each attempt is a whole run, which takes a second or a few. */
 const TRIES_MAX = 150
 
 export async function shrink(
@@ -39,5 +39,8 @@ export async function shrink(
   return best
 }
 
-/** The rule and the first words of the observation, without the numbers in which two runs differ. */
+/**
+ * Returns a key that identifies a finding across runs: its rule and the start of its text, without the numbers in which
+ * two runs differ.
+ */
 const kindOf = ({ rule, what }: Finding): string => `${rule} ${what.replaceAll(/\d/g, '').slice(0, 12)}`

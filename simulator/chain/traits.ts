@@ -1,9 +1,12 @@
-/** What the VMs of a chain can have. Every key of a spec is in some row, which test/simulations/chain.test.ts checks. */
+/**
+ * Generates random specs for the VMs of a chain from tables of traits. Every key of a spec is in some row, which
+ * test/simulations/chain.test.ts checks.
+ */
 import type { Random } from '../random.ts'
 import { FLEET, OFFICE } from './shops.ts'
 
 type Keys = Record<string, unknown>
-/** `volume` names a volume of the site, a free one or a new one. */
+/** The inputs for generating a spec. `volume` returns the name of a free or new volume of the site. */
 type Terms = {
   readonly dice: Random
   readonly name: string
@@ -13,7 +16,7 @@ type Terms = {
 
 const BACKUPS = { to: '/nas', via: `${OFFICE}/${OFFICE}-1`, every: '1m' }
 
-/** Each returns keys of a spec. Lists are joined, and so are maps. */
+/** A function that returns part of a spec. When the parts are combined, lists are concatenated and maps are merged. */
 type Trait = (terms: Terms) => Keys
 
 const OF_ALL: readonly Trait[] = [
@@ -115,7 +118,7 @@ const OF_MACHINES: readonly Trait[] = [
       networkConfig: 'version: 2',
     },
   }),
-  // These rule out much else.
+  // The next two traits are rare, because they rule out many other features.
   ({ dice }) => (dice.chance(0.15) ? { arch: 'arm64', os: 'other', secureBoot: false, watchdog: false } : {}),
   ({ dice }) =>
     dice.chance(0.15)
@@ -158,7 +161,7 @@ function stack({ dice, volume }: Terms): Keys {
   }
 }
 
-/** A VM named `app` is a container. */
+/** Generates a random spec. A VM named `app` is a container. */
 export function drawSpec(terms: Terms): Keys {
   const { dice, name } = terms
   const share = dice.pick([0.3, 0.6, 1])
@@ -172,7 +175,7 @@ export function drawSpec(terms: Terms): Keys {
     .reduce(joined, least)
 }
 
-/** What every revision of the fleet has: keys of its VM, and the site of its first wave. */
+/** The settings that all revisions of the fleet share: the spec keys of its VM, and the site of its first wave. */
 export type Till = { readonly keys: Keys; readonly pilot: string }
 
 export function drawTill(dice: Random): Till {
@@ -191,7 +194,10 @@ export function drawTill(dice: Random): Till {
   }
 }
 
-/** A simulated guest counts on its first disk, so that has the data, and the second has the system. */
+/**
+ * Returns the fleet's file for a revision with `image`. A simulated guest writes its counter to its first disk, so the
+ * first disk holds the data and the second holds the system.
+ */
 export const fleetFile = ({ keys, pilot }: Till, image: string, sites: readonly string[]): Keys => ({
   fleet: FLEET,
   sites,

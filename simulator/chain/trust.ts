@@ -1,14 +1,20 @@
-/** In half of the seeds the shops are limited. What they must not have got, and how the mesh goes on without its only trusted site. */
+/**
+ * Checks for the half of the seeds in which the shops are limited sites: a shop must not hold other sites' data, and
+ * the mesh must survive the loss of its only trusted site.
+ */
 import { MESH_GROUP } from '../../node/state/genesis.ts'
 import type { StatusView } from '../../node/rpc/views.ts'
 import type { Chain } from './chain.ts'
 import { recoverLog } from './faults.ts'
 import { OFFICE } from './shops.ts'
 
-/** For peers to connect, and to read a new log. */
+/** The time that peers get to connect and to read a new log. */
 const SETTLE_MS = 20_000
 
-/** A host of a limited site holds points and disks only of VMs that its site has had, was given, or was to hold. */
+/**
+ * Checks that a host of a limited site holds recovery points and disks only of VMs that its site has had, was given, or
+ * was asked to hold.
+ */
 export function checkStrangers({ flag, orders, shops }: Chain): void {
   for (const host of shops.up()) {
     const { name, site } = host.terms
@@ -27,7 +33,10 @@ export function checkStrangers({ flag, orders, shops }: Chain): void {
   }
 }
 
-/** The office is stolen. A shop takes the mesh over, root at each other host does what `status` advises, and the office is removed. */
+/**
+ * Simulates the theft of the office. A shop takes the mesh over, root on each other host does what `status` advises,
+ * and the office is removed.
+ */
 export async function loseOffice(chain: Chain): Promise<void> {
   const { flag, shops, terminals } = chain
   const [office, heir] = [

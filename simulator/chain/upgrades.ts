@@ -1,13 +1,19 @@
-/** The fleet of hosts in a chain: Godwit is upgraded while all else happens, and afterwards no host may need a visit. */
+/**
+ * Upgrades Godwit on a chain's hosts through a fleet while everything else happens, and checks that no host needs a
+ * repair on site afterwards.
+ */
 import type { SimHost } from '../host.ts'
 import type { Chain } from './chain.ts'
 import { piped } from './script.ts'
 import { OFFICE } from './shops.ts'
 
 export const KEY_FILE = 'office.key'
-/** In seeds. */
+/** One seed in this many upgrades the hosts. */
 const UPGRADES_EVERY = 3
-/** For the trials that have begun: a turn, two deadlines, and the five minutes that a turn waits for its peer. */
+/**
+ * The time allowed for upgrades in progress to finish: a host's turn to restart, two deadlines, and the five minutes
+ * that a turn waits for its peer.
+ */
 const TRIALS_MS = 600_000
 
 export async function upgradeHosts(
@@ -21,7 +27,7 @@ export async function upgradeHosts(
     await type(office, `image import ${release} /${release}`)
     const host = { release, config: { labels: { shop: '${site.name}' } } }
     const update = { waves: dice.pick([['100%'], ['1', '100%']]), deadline: '20s', bake: '5s' }
-    // The checkers count on the office's peer.
+    // The office is not upgraded, because the checkers rely on its peer.
     const sites = shops.sites.filter((site) => site !== OFFICE)
     await type(office, `apply --sign-with ${KEY_FILE} ${piped({ fleet: 'hosts', sites, host, update })}`)
     await terminals.sleep(20_000 + dice.below(20_000))

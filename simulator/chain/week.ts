@@ -1,6 +1,7 @@
 /**
- * Draws the week of a seed. Several operators work at the same time. Each keeps to one VM for a run of commands, and the faults go for the
- * hosts of those VMs, because bugs lie where several things happen to one VM.
+ * Generates the *week* of a seed: the phase of random commands and faults. Several operators work at the same time.
+ * Each keeps to one VM for a run of commands, and the faults go for the hosts of those VMs, because bugs lie where
+ * several things happen to one VM.
  */
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
@@ -24,30 +25,36 @@ import { FLEET, OFFICE, type Vm } from './shops.ts'
 import { drawTill, type Till } from './traits.ts'
 import { upgradeHosts } from './upgrades.ts'
 
-/** A week lasts this many virtual ms, and until this many commands are typed. */
+/** The phase of random commands lasts at least this many virtual ms, and until this many commands were typed. */
 const LEAST = { ms: 80_000, commands: 110 }
-/** An operator goes on in another terminal when a command takes longer. */
+/** The time that an operator waits for a command before continuing in another terminal. */
 const PATIENCE_MS = 6_000
-/** From this silence on, the product takes a host for lost. */
+/** The time after which Godwit considers a silent host lost. */
 const LOST_MS = 20_000
 const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
-/** Rows may have nothing to be typed about. */
+/** The most attempts to draw a command, because a drawn row may not apply to the current state. */
 const DRAWS_MAX = 20
-/** Long enough for a peer to ask the other sites before it proposes its change. */
+/**
+ * The time for which other commands race with a command. It is long enough for a peer to ask the other sites before it
+ * proposes its change.
+ */
 const RACE_MS = 150
 const TURNS = 4
-/** In one of so many seeds the only host of the smallest shop dies, which chance seldom brings about. */
+/** In one seed of this many, the only host of the smallest shop dies. Random faults seldom cause that. */
 const FIRES_EVERY = 10
 
 export class Week {
   readonly #chain: Chain
   readonly #dice: Random
   readonly #till: Till
-  /** Each seed leaves some rows out, so that the others meet more often. */
+  /** The kinds of commands that this seed leaves out, so that the remaining kinds are combined more often. */
   readonly #omitted: ReadonlySet<Row>
-  /** The VM of each operator. */
+  /** The VM on which each operator is working. */
   readonly #busyWith: Vm[] = []
-  /** The VMs of plots that other operators leave alone, so that what a plot has done lasts until the ending. */
+  /**
+   * The VMs that are reserved for a plot (plots.ts). Other operators leave them alone, so that the plot's result lasts
+   * until the final checks.
+   */
   readonly #reserved = new Set<string>()
   #names = 0
   #typed = 0
@@ -101,7 +108,7 @@ export class Week {
     const lines = [revision(supply, ['system-1'])]
     if (shops.cluster.host('cove-1').terms.metered === true) lines.push('site overdraw cove')
     if (dice.chance(0.8)) lines.push(`site witness hill ${OFFICE}-1`)
-    // One name after the other, because a VM may depend on `db`.
+    // The VMs are created one name at a time, because a VM may depend on `db`.
     for (const name of NAMES) {
       for (const site of shops.sites)
         if (dice.chance(name === 'db' && site !== OFFICE ? 0.9 : 0.15))
@@ -161,7 +168,7 @@ export class Week {
     }
   }
 
-  /** Waits until a command has asked for its change, and then up to that long. */
+  /** Waits until a command has requested its change, and then for a random time of up to `ms`. */
   async #midway(ms: number): Promise<void> {
     await this.#chain.terminals.nextChange(1_000)
     await this.#chain.terminals.sleep(this.#dice.below(ms))
@@ -177,7 +184,7 @@ export class Week {
         this.#busyWith[number] = vm
         let rows = shops.vms().has(vm.id) ? ON_A_VM : ON_A_DELETED_VM
         const isTwice = dice.chance(0.2)
-        // Two operators often have the same idea.
+        // Two operators often type the same kind of command at once.
         if (isTwice && dice.chance(0.4))
           rows = [
             weighted(
@@ -191,7 +198,7 @@ export class Week {
           typed.push(this.#typeOne(rows, vm))
         }
         await Promise.all(typed)
-        // No replica or copy knows yet what the command has changed.
+        // Sometimes the host fails right after a command, before any replica or standby copy has the change.
         if (dice.chance(0.02))
           this.#strikeLater(
             dice.below(3_000),
@@ -215,7 +222,7 @@ export class Week {
     }
   }
 
-  /** The seeds take turns, so a few of them have all errands. */
+  /** Types this seed's share of ERRANDS. The shares rotate, so a few consecutive seeds cover all errands. */
   async #runErrands(): Promise<void> {
     const { shops, terminals } = this.#chain
     for (const errand of ERRANDS.filter((_, at) => at % TURNS === shops.world.seed % TURNS)) {
@@ -261,7 +268,7 @@ export class Week {
     }
   }
 
-  /** @returns How long the fault lasts. */
+  /** Schedules a fault of random duration. @returns How long the fault lasts. */
   #strikeLater(afterMs: number, host: SimHost, fault: string): number {
     const { world } = this.#chain.shops
     const forMs = this.#dice.pick(FAULTS_LAST_MS)
@@ -271,7 +278,7 @@ export class Week {
     return forMs
   }
 
-  /** The chain keeps its office, and loses one host at most. */
+  /** Returns whether a host is exempt from a fault. The office never dies, and at most one host dies in a run. */
   #isSpared({ terms }: SimHost, fault: string): boolean {
     return fault === 'death' && (terms.site === OFFICE || this.#chain.shops.dead.size > 0)
   }
@@ -295,7 +302,10 @@ export class Week {
     await Promise.race([this.#chain.type(at, line), this.#chain.terminals.sleep(PATIENCE_MS)])
   }
 
-  /** More can happen to a VM of a larger shop, and most to one in the middle of an update or without its standby. */
+  /**
+   * Picks a random VM. It favours VMs to which more can happen: VMs of larger shops, and above all VMs in the middle of
+   * a broken update or without their standby.
+   */
   #someVm(): Vm | undefined {
     const { shops } = this.#chain
     const isExposed = ({ host, id, record }: Vm): boolean =>
@@ -314,7 +324,7 @@ export class Week {
   #someTerminal(vm: Vm | undefined): SimHost {
     const { shops } = this.#chain
     const heard = (site?: string): SimHost[] => shops.up(site).filter((host) => !shops.away.has(host))
-    // Most commands of other shops would be refused.
+    // With limited sites, commands are typed less often at other shops, where most would be refused.
     const far = shops.areLimited && this.#dice.chance(0.6) ? [] : [heard(), shops.up()]
     const groups = [heard(OFFICE), heard(vm?.site), ...far].filter(({ length }) => length > 0)
     return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)

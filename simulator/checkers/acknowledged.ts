@@ -34,12 +34,12 @@ export class Acknowledged {
     this.vms.set(id, { id, name, site })
   }
 
-  /** Every record of the VM was replaced by an older backup. */
+  /** Allows a VM to be missing, because an older backup has replaced every log that recorded it. */
   loses(id: string): void {
     this.#lost.add(id)
   }
 
-  /** An operator has confirmed something about the VM that no log records. */
+  /** Notes that an operator has forced an action on the VM, by confirming a fact that no log records. */
   forces(id: string): void {
     this.#forced.add(id)
   }
@@ -53,7 +53,7 @@ export class Acknowledged {
     this.mayRemove = false
   }
 
-  /** A backup may restore the record of a deleted VM, without its disks. */
+  /** Returns whether an operator has deleted the VM. A backup may still bring its record back, without its disks. */
   isDeleted(id: string): boolean {
     return this.#deleted.has(id)
   }
@@ -73,7 +73,7 @@ export class Acknowledged {
     return (outcome) => reportWanted(outcome, answered)
   }
 
-  /** @throws Violation */
+  /** Checks that every created VM still exists, in the power state that was last acknowledged. @throws Violation */
   check(
     records: Records,
     { ran, isLossy }: { readonly ran: ReadonlySet<string>; readonly isLossy: boolean },

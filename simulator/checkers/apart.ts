@@ -1,6 +1,7 @@
 /**
- * No create and no move breaks a hard `apart`. The checker reads each peer's copy of its site's log, without the product's code for rules.
- * It watches one group that VMs join only when they are created, because `vm set` may add a rule that is broken already.
+ * Checks that no creation or move of a VM breaks a hard `apart` rule. The checker reads each peer's copy of its site's
+ * log, without the product's code for rules. It watches one group that VMs join only when they are created, because `vm
+ * set` may add a rule that is broken already.
  */
 import type { Rules } from '../../node/vm/placement-rules.ts'
 import type { SimHost } from '../host.ts'
@@ -10,14 +11,14 @@ export const WATCHED_GROUP = 'watched'
 
 export class Apart {
   readonly #checkedAt = new Map<SimHost, number>()
-  /** The most members that one log has had. */
+  /** The most VMs of the watched group that any one log has had. */
   members = 0
 
-  /** @throws Violation */
+  /** Checks the placement of VMs in a host's copy of its site's log. @throws Violation */
   check(host: SimHost): void {
     if (host.node === undefined) return
     const { mesh, site } = host.node.context.agreement
-    // A recovered log takes in what its hosts run, wherever that is.
+    // A recovered log is not checked, because it adopts VMs wherever its hosts run them.
     if (this.#checkedAt.get(host) === site.appliedIndex || site.generation > 0) return
     this.#checkedAt.set(host, site.appliedIndex)
     const taken = new Map<string, string>()
@@ -25,7 +26,7 @@ export class Apart {
       const { placement } = JSON.parse(vm.spec) as { placement?: Rules }
       const rule = placement?.apart?.find(({ group }) => group === WATCHED_GROUP)
       if (rule === undefined || vm.deleting) continue
-      // A site's log learns late that another site has taken a VM.
+      // A moving VM is skipped, because a site's log learns late that another site has taken the VM.
       if (rule.by === 'site' && (vm.move !== undefined || mesh.generation > 0)) continue
       const place = rule.by === 'site' ? host.terms.site : vm.host
       const other = taken.get(place)

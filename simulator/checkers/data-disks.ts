@@ -1,4 +1,7 @@
-/** The disk on which a guest has counted stays, with that count, whether the guest runs or not. Unlike guests.ts it excuses no restore. */
+/**
+ * Checks that the disk to which a guest has written its counter stays, with at least that count, whether or not the
+ * guest runs. Unlike guests.ts, it makes no exception for a restore.
+ */
 import type { VmId } from '../../protocols/ids.ts'
 import { COUNTER_CHUNK, countOf } from '../guest.ts'
 import type { SimHost } from '../host.ts'
@@ -7,7 +10,7 @@ import { Violation } from '../scenario.ts'
 export class DataDisks {
   readonly #seen = new Map<VmId, { readonly host: SimHost; readonly name: string; readonly count: number }>()
 
-  /** @throws Violation */
+  /** Checks that no disk has lost its count, and records the current counts. @throws Violation */
   check(hosts: readonly SimHost[], mayBeDeleted: (site: string, vm: string) => boolean): void {
     for (const [vm, { count, host, name }] of this.#seen) {
       const found = countAt(host, vm)

@@ -1,6 +1,7 @@
 /**
- * What a site promises its staff, checked at each entry of its log: their changes stay, their project does not exceed its quota, and a
- * queued command is carried out once. It reads only the VMs, and nothing of what fleets, quotas and the queue keep for themselves.
+ * Checks, at each entry of a site's log, the promises to the site's local operators: their changes stay, their project
+ * does not exceed its quota, and a queued command is carried out once. It reads only the VMs, not the internal state of
+ * fleets, quotas or the queue.
  */
 import type { SiteVm } from '../../node/state/site.ts'
 import { agreedSpec } from '../../node/state/vm-spec.ts'
@@ -10,7 +11,8 @@ import { Violation } from '../scenario.ts'
 export type Aspect = keyof typeof ASPECTS
 const ASPECTS = {
   memory: (vm?: SiteVm) => vm && agreedSpec(vm).memoryMiB,
-  // Without a leader the host acknowledges a stop, and the log learns of it later (node/reconcile/wishes.ts).
+  // The guest is checked too, because without a leader the host acknowledges a stop and the log learns of it later
+  // (node/reconcile/wishes.ts).
   power: (vm: SiteVm | undefined, hosts: readonly SimHost[]) =>
     vm && (hosts.some(({ hypervisor }) => hypervisor.host.guests.has(vm.id)) ? vm.wanted : 'stopped'),
   presence: (vm?: SiteVm) => vm !== undefined,
@@ -20,10 +22,10 @@ type Change = {
   readonly vm: string
   readonly aspect: Aspect
   acknowledged: unknown
-  /** Asked for without an answer, so they may take effect at any time. */
+  /** The values that were requested without an answer, and so may take effect at any time. */
   readonly open: unknown[]
 }
-/** No other command gives this VM that memory. */
+/** The effect of a queued command. It is recognised by a memory size that no other command gives this VM. */
 export type QueuedEffect = {
   readonly vm: string
   readonly memoryMiB: number
@@ -35,20 +37,23 @@ export class FleetSite {
   readonly name: string
   readonly hosts: readonly SimHost[]
   readonly queued = new Map<string, QueuedEffect>()
-  /** By name, at the newest entry that any of its hosts has applied. */
+  /** The site's VMs by name, as of the newest entry that any of its hosts has applied. */
   vms = new Map<string, SiteVm>()
   readonly #quotaMiB: number
   readonly #changes = new Map<string, Change>()
   #index = 0
 
-  /** @param quotaMiB Of the project that all its VMs belong to. */
+  /** @param quotaMiB The memory quota of the project to which all VMs of the site belong. */
   constructor(name: string, hosts: readonly SimHost[], quotaMiB: number) {
     this.name = name
     this.hosts = hosts
     this.#quotaMiB = quotaMiB
   }
 
-  /** @returns To be called when it is acknowledged. `lasts`: the fleet may not undo it. */
+  /**
+   * Records a requested change. `lasts` means that the fleet must not undo it. @returns A function to call when the
+   * change is acknowledged.
+   */
   asked(vm: string, aspect: Aspect, value: unknown, lasts: boolean): () => void {
     const change = this.#changes.get(`${vm} ${aspect}`) ?? { vm, aspect, acknowledged: undefined, open: [] }
     this.#changes.set(`${vm} ${aspect}`, change)
@@ -66,7 +71,7 @@ export class FleetSite {
     return this.#changes.has(`${vm} presence`)
   }
 
-  /** @throws Violation */
+  /** Checks the site's state whenever a host has applied a newer entry. @throws Violation */
   check(): void {
     for (const { node } of this.hosts) {
       const group = node?.context.agreement.site

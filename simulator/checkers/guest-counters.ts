@@ -1,16 +1,16 @@
-/** A guest's counter never goes back: after a move or a restart it continues from the count on its disk. */
+/** Checks that a guest's counter never goes back: after a move or a restart it continues from the count on its disk. */
 import type { RunningGuest } from '../hypervisor.ts'
 import { Violation } from '../scenario.ts'
 
 export class GuestCounters {
   readonly #newest = new Map<string, RunningGuest>()
 
-  /** The VM has gone back to a recovery point. */
+  /** Forgets a VM's count, after the VM was restored to a recovery point. */
   forget(vm: string): void {
     this.#newest.delete(vm)
   }
 
-  /** @throws Violation */
+  /** Checks that no guest has a lower count than its VM had before. @throws Violation */
   check(guests: Iterable<RunningGuest>): void {
     for (const guest of guests) {
       const before = this.#newest.get(guest.vm)

@@ -1,4 +1,7 @@
-/** Checks the guests on the simulated hosts: one owner after every event, counters twice a second. */
+/**
+ * Checks the guests on the simulated hosts. After every event it checks that no VM runs twice, and twice a second that
+ * no counter has gone back.
+ */
 import type { Cluster } from '../cluster.ts'
 import type { RunningGuest } from '../hypervisor.ts'
 import { Violation } from '../scenario.ts'
@@ -15,11 +18,17 @@ export class Guests {
   readonly #owner: OneOwner
   readonly #counting = new GuestCounters()
   readonly #isAnew: (vm: string) => boolean
-  /** Those whose guest was seen. Only a restore, or a takeover by force, may take a count back. */
+  /**
+   * The restores and takeovers whose guest has already been seen. Only a restore or a forced takeover may lower a
+   * count.
+   */
   readonly #restores = new Set<string>()
   #nextCountMs = 0
 
-  /** @param isForced See OneOwner. @param isAnew Whether the guest of a VM may start again from 0. */
+  /**
+   * @param isForced Whether an operator has forced a VM to run, so that it may run twice. @param isAnew Whether the
+   * guest of a VM may start counting again from 0.
+   */
   constructor(
     cluster: Cluster,
     isForced: (vm: string) => boolean = () => false,
@@ -38,7 +47,7 @@ export class Guests {
     return this.#cluster.hosts.flatMap(({ hypervisor }) => hypervisor.runningGuests())
   }
 
-  /** @throws Violation */
+  /** Checks that no VM runs twice, and checks the counters if that is due. @throws Violation */
   check(): void {
     this.#owner.check()
     const { nowMs } = this.#cluster.world
@@ -47,7 +56,7 @@ export class Guests {
     this.count()
   }
 
-  /** @throws Violation */
+  /** Checks that no guest's counter has gone back, except after a restore or a forced takeover. @throws Violation */
   count(): void {
     for (const { host, vm } of this.running()) {
       const { disks, node, pairing } = this.#cluster.host(host)
@@ -60,12 +69,15 @@ export class Guests {
     this.#counting.check(this.running().filter(({ vm }) => !this.#isAnew(vm)))
   }
 
-  /** The next count of the VM may be lower. */
+  /** Allows the VM's next count to be lower than its last count. */
   forget(vm: string): void {
     this.#counting.forget(vm)
   }
 
-  /** At the end each VM that should run runs on the recorded host. @throws Violation */
+  /**
+   * Checks at the end of a run that each VM which should run does so on its recorded host, and that no stopped VM runs.
+   * @throws Violation
+   */
   runAsAgreed(agreed: Agreed): void {
     const runs = new Map(this.running().map((guest) => [guest.vm, guest]))
     for (const [name, vm] of agreed) {

@@ -1,11 +1,11 @@
 /**
- * A move that is over has left nothing behind: only the host with the grant of a VM has disks, a machine folder or user data of it. Kept
- * copies do not count.
+ * Checks that finished moves have left nothing behind. Only the host with a VM's grant may have disks, a machine folder
+ * or user data of that VM. Kept copies do not count.
  */
 import type { SimHost } from '../host.ts'
 import { Violation } from '../scenario.ts'
 
-/** @throws Violation */
+/** @throws Violation if a host has data of a VM for which it has no grant. */
 export function checkLeftovers(hosts: readonly SimHost[]): void {
   for (const { disks, hypervisor, node, terms, userData } of hosts) {
     if (node === undefined) continue

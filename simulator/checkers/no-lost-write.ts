@@ -1,6 +1,6 @@
 /**
- * Every acknowledged write survives (promise 5 of docs/internals/design.md). Clients report here what they request and which
- * answers they get. After the faults, each subject must be as one of its last writes left it: one that no later
+ * Checks that every acknowledged write survives (promise 5 of docs/internals/design.md). Clients report here what they
+ * request and which answers they get. After the faults, each subject must be in the state of a write that no later
  * acknowledged write replaced.
  *
  * Order is that of real time: a write replaces those that ended before it was requested. A write without an answer may
@@ -12,7 +12,7 @@ import { Violation } from '../scenario.ts'
 export type Attempt<S> = {
   readonly group: string
   readonly subject: string
-  /** The request, for the report. */
+  /** A description of the request, for the report of a violation. */
   readonly what: string
   /** Whether the committed state shows the write. */
   readonly holds: (state: S) => boolean
@@ -24,7 +24,10 @@ export class NoLostWrite<S> {
   readonly #subjects = new Map<string, Known<S>[]>()
   #order = 0
 
-  /** @returns A function for the outcome: true when the write was acknowledged, false when it was certainly refused. */
+  /**
+   * Records a requested write. @returns A function to call with the outcome: true if the write was acknowledged, false
+   * if it was certainly refused.
+   */
   asked(attempt: Attempt<S>): (acknowledged: boolean) => void {
     const key = `${attempt.group} ${attempt.subject}`
     const known: Known<S> = { ...attempt, askedAt: ++this.#order, endedAt: Infinity, acknowledged: false }

@@ -1,6 +1,6 @@
 /**
- * A VM never runs twice (promise 3 of docs/internals/design.md). The checker sees the processes of the guests on the simulated
- * hosts, whatever the peers believe.
+ * Checks that a VM never runs twice (promise 3 of docs/internals/design.md). The checker sees the processes of the
+ * guests on the simulated hosts, whatever the peers believe.
  */
 import type { RunningGuest } from '../hypervisor.ts'
 import { Violation } from '../scenario.ts'
@@ -26,7 +26,7 @@ export class OneOwner {
     this.#version = version
   }
 
-  /** @throws Violation */
+  /** @throws Violation if a VM runs on two hosts and no operator has forced that. */
   check(): void {
     const version = this.#version()
     if (version === this.#seen) return

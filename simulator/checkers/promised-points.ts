@@ -1,7 +1,11 @@
 /**
- * No chunk of a promised point is gone. A peer promises a point by listing it. The promise ends when an operator deletes the point or its
- * kept copy, when its lifetime is over and it is neither the holder's newest point nor its newest replica, when it is an automatic point
- * that is of no more use, or when another peer has taken it over.
+ * Checks that no chunk of a promised recovery point is lost. A peer promises a point by listing it. The promise ends
+ * when:
+ *
+ * - an operator deletes the point or its kept copy;
+ * - the point's lifetime is over, and it is neither the holder's newest point nor its newest replica;
+ * - the point is automatic and of no more use;
+ * - another peer has taken the point over.
  */
 import { type Holding, imagesIn } from '../../node/features/points/host/holdings.ts'
 import { comparePoints } from '../../protocols/points.ts'
@@ -18,16 +22,19 @@ export class PromisedPoints {
   readonly #cluster: Cluster
   readonly #shortestMs: number
   readonly #byHost = new Map<SimHost, Promised>()
-  /** What was there at the last check of each host. While it is the same, so is the result. */
+  /** The inputs of each host's last check. The check is skipped while they are unchanged. */
   readonly #seen = new Map<SimHost, readonly unknown[]>()
 
-  /** @param shortestMs The least lifetime that any rule of the scenario gives. */
+  /** @param shortestMs The shortest lifetime that any retention rule of the scenario gives a recovery point. */
   constructor(cluster: Cluster, shortestMs: number) {
     this.#cluster = cluster
     this.#shortestMs = shortestMs
   }
 
-  /** A forced prune is an operator's deletion of the points that nobody has asked for. It spares snapshots, replicas and history that is due to stay. */
+  /**
+   * Marks as deleted the recovery points that a forced prune may remove: those that no operator has asked for. A prune
+   * spares snapshots, replicas and scheduled points that are due to stay.
+   */
   notePrune(): void {
     for (const host of this.#cluster.hosts) {
       if (host.node === undefined) continue
@@ -44,7 +51,7 @@ export class PromisedPoints {
     }
   }
 
-  /** @throws Violation */
+  /** @throws Violation if a host has dropped a promised recovery point, or lacks data of such a point. */
   check(): void {
     for (const host of this.#cluster.hosts) {
       const holdings = host.node?.context.points.holdings
@@ -90,10 +97,13 @@ export class PromisedPoints {
   }
 }
 
-/** Between the time that a record names and its sync. */
+/** The tolerance for the delay between the timestamp in a record and the sync of that record. */
 const SLACK_MS = 1_000
 
-/** An automatic point ends early when its work is done and the VM has a later point, or when a later one records the same kind of event. */
+/**
+ * Returns whether an automatic recovery point may be dropped early. That is so if it has served its purpose and the VM
+ * has a later point, or if a later point records the same kind of event.
+ */
 function isOfNoMoreUse({ keepMs, point, role }: Holding, listed: readonly Holding[]): boolean {
   if (role !== 'own' || point.snapshot !== undefined) return false
   const later = listed.filter((each) => each.point.vm === point.vm && isAfter(each.point, point))

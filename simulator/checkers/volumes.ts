@@ -1,4 +1,7 @@
-/** Guests stamp their volumes. Each has to find the stamp that was written last, by whichever holder, and no two have the same volume. */
+/**
+ * Checks volumes by having guests write stamps to them. Each guest must find the stamp that was written last, by
+ * whichever VM, and no two guests may have the same volume.
+ */
 import { slotted } from '../../node/vm/disk-slots.ts'
 import { specOf } from '../../node/vm/stored-spec.ts'
 import type { Cluster } from '../cluster.ts'
@@ -21,7 +24,7 @@ export function openVolumes({ hosts }: Cluster): { name: string; vm: string; dis
 
 const STAMP_BYTES = 32
 
-/** Empty for a blank disk. */
+/** Returns the stamp on a disk, or an empty string for a blank disk. */
 export const stampOn = ({ counter, written }: Disk): string =>
   Buffer.from((written.get(COUNTER_CHUNK) ?? counter)?.subarray(0, STAMP_BYTES) ?? [])
     .toString()
@@ -34,13 +37,16 @@ export function stamp({ base, written }: Disk, text: string): void {
 }
 
 export class VolumeStamps {
-  /** Names that an operator has asked to delete. */
+  /** The names of the volumes that an operator has asked to delete. */
   readonly deleted = new Set<string>()
-  /** By the number in the stamp, because each site has its own names. */
+  /** All volumes, indexed by the id in their stamp. Names would not do, because they are unique only within a site. */
   readonly #all: { name: string; count: number; vm: string }[] = []
   #open = new Set<number>()
 
-  /** @returns Whether a volume has got another holder. */
+  /**
+   * Checks and renews the stamp on every volume of a running guest. @returns Whether any volume has passed to another
+   * VM.
+   */
   write(cluster: Cluster): boolean {
     let isHandedOn = false
     this.#open = new Set()
@@ -58,7 +64,7 @@ export class VolumeStamps {
     return isHandedOn
   }
 
-  /** Once every volume has been given to a guest. */
+  /** Checks that no volume's data is lost. Call it once every volume has been given to a guest. */
   end(): void {
     const lost = this.#all.find(({ name }, id) => !this.#open.has(id) && !this.deleted.has(name))
     if (lost !== undefined)

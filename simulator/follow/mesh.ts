@@ -15,7 +15,7 @@ export type Terms = {
   readonly sites: readonly number[]
   readonly members: number
   readonly loss: number
-  /** Entries kept behind a snapshot. */
+  /** The number of entries that a log keeps before its snapshot. */
   readonly kept: number
 }
 
@@ -63,7 +63,10 @@ export class Mesh {
     for (const each of this.peers) if (each.member) each.catchUp()
   }
 
-  /** `raft recover`: the log of one member becomes the snapshot of a new generation, and the rest is void. */
+  /**
+   * Simulates `raft recover`: the log of one member becomes the snapshot of a new generation, and all later entries are
+   * discarded.
+   */
   recover(by: Peer): void {
     this.generation++
     this.truth.length = by.disk.log.applied

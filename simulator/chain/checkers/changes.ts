@@ -1,9 +1,15 @@
-/** A command changes nothing but what it names, and what it has set stays until another command changes it. */
+/**
+ * Checks that a command changes only the properties that it names, and that a value it has set stays until another
+ * command changes it.
+ */
 import { type Aspects, aspectsOf } from '../aspects.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
 
-/** A takeover by lease needs no command. It drops a waiting change of disks whose image only the lost host has. */
+/**
+ * The properties of a VM that an automatic takeover may change without a command. Disks are among them, because a
+ * takeover drops a pending disk change whose image only the lost host has.
+ */
 const BY_TAKEOVER = /^(host|disks|volume )/
 
 export class Changes {
@@ -12,7 +18,7 @@ export class Changes {
   readonly #flag: Flag
   readonly #last = new Map<string, { readonly vm: Vm; readonly aspects: Aspects }>()
   readonly #takenOver = new Set<string>()
-  /** By VM, when its log last changed what is wanted of it. */
+  /** The time at which each VM's wanted power state last changed in its site's log. */
   readonly #wantedMs = new Map<string, number>()
   /** Moves whose source has accepted a start or stop while it tried to cancel them. */
   readonly #overtaken = new Set<string>()
@@ -41,7 +47,7 @@ export class Changes {
     this.#lookedMs = this.#shops.world.nowMs
   }
 
-  /** Once all is calm, each VM is as the last command that has succeeded has left it. */
+  /** Checks, once the mesh has settled, that each VM is as the last successful command has left it. */
   end(): void {
     for (const [id, { aspects, vm }] of this.#last) {
       if (this.#isExempt(vm) || this.#shops.stateOf(vm.site) === undefined) continue
@@ -53,12 +59,14 @@ export class Changes {
   }
 
   succeeded(order: Order): void {
-    // A host starts and stops its VMs without a majority, and the log learns of that later.
+    // Starts and stops are not checked yet, because a host performs them without a majority and the log learns of them
+    // later.
     if (order.sets?.['wanted'] !== undefined) return
     for (const [id, { site }] of order.vms) {
       const vm = this.#shops.vms().get(id)
-      // A site that is cut off may still have the record of a VM that was recovered elsewhere, and deleted there.
-      // A witness that leads answers before the site's own hosts have applied the entry. `end` checks it then.
+      // Two cases are skipped here. A site that is cut off may still have the record of a VM that was recovered and
+      // deleted elsewhere. A witness that leads answers before the site's own hosts have applied the entry, so `end`
+      // checks that command later.
       const isLed = this.#shops.up(site).some(({ node }) => node?.context.agreement.site.role === 'leader')
       if (vm?.site === site && isLed && !this.#isExempt(vm)) this.#checkSet(order, vm, aspectsOf(vm))
     }
@@ -72,7 +80,8 @@ export class Changes {
 
   #checkSet(order: Order, vm: Vm, aspects: Aspects): void {
     if (order.end !== 'done' || order.isLasting === true || order.vms.size > 1) return
-    // A recovery of the log may lose what was set, and the VM may leave that site afterwards.
+    // A recovery of the site's log may lose the command's change, and the VM may leave that site afterwards. So the
+    // site at the time of the command decides.
     if (this.#shops.recovered.has(order.vms.get(vm.id)?.site ?? '')) return
     const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
     for (const [key, value] of Object.entries(order.sets ?? {})) {
@@ -84,7 +93,10 @@ export class Changes {
     }
   }
 
-  /** A takeover or a restore beats a start or stop that a host has accepted without a majority, and has not reported yet. */
+  /**
+   * Returns whether a takeover or restore may have overridden a start or stop that a host accepted without a majority
+   * and had not yet reported.
+   */
   #isOverruled({ typedMs }: Order, { id }: Vm, others: readonly Order[]): boolean {
     return (this.#wantedMs.get(id) ?? 0) < typedMs && others.some(({ goesBack }) => goesBack === true)
   }
@@ -102,7 +114,8 @@ export class Changes {
       this.#orders.about(vm.id).some((order) => allows(order, 'host', ''))
     )
       return true
-    // A start or stop after the take follows the VM, which arrives as it was offered. `end` checks that the command has followed.
+    // If a start or stop comes after a move's `take` entry, the VM arrives in the power state of the offer, and the
+    // command is forwarded to it. `end` checks that the command took effect.
     if (key === 'wanted' && before.site !== vm.site && this.#overtaken.has(before.record.move?.m ?? ''))
       return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
@@ -115,7 +128,7 @@ export class Changes {
   }
 }
 
-/** A drill creates its own VM, and deletes it again. */
+/** Returns whether a VM is the temporary VM that a drill creates and deletes again. */
 export const isDrill = ({ name }: { readonly name: string }): boolean => name.includes('drill')
 
 const allows = ({ sets, touches }: Order, key: string, value: string): boolean =>

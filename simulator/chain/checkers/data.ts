@@ -1,7 +1,7 @@
 /**
- * Each disk and volume has the data that it should have. Guests write numbered stamps, each of which follows the one that they found. A
- * guest must find the last stamp that was acknowledged, or one that follows it. Only a command that says so may take a disk back, and then
- * only to an earlier state of the same disk.
+ * Checks that each disk and volume has the data that it should have. Guests write numbered stamps, each of which refers
+ * to the stamp that the guest found on the disk. A guest must find the last acknowledged stamp, or a descendant of that
+ * stamp. Only a command that is meant to may roll a disk back, and then only to an earlier state of the same disk.
  */
 import { volumeIn } from '../../../node/state/volumes.ts'
 import { diskIn, type SlottedDisk, slotted } from '../../../node/vm/disk-slots.ts'
@@ -15,12 +15,18 @@ import type { Flag, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
 import { isDrill } from './changes.ts'
 
-/** No image has data in this chunk, and the smallest blank disk has it. */
+/**
+ * The index of the chunk to which guests write their stamps. No image has data there, and even the smallest blank disk
+ * includes it.
+ */
 const CHUNK = 3
-/** Between two writes of a guest. It also writes as soon as it runs. */
+/** The interval between a guest's writes. A guest also writes as soon as it runs. */
 const WRITE_MS = 3_000
 
-/** So that moves, points and exports have one to carry. An import checks the length after the header. */
+/**
+ * A fake TPM state, so that moves, recovery points and exports have a state to carry. An import checks the length field
+ * after the header.
+ */
 const TPM_STATE = packState({ uefi: Buffer.alloc(0), tpm: Buffer.from('header\0\0\0\x0ekeys') }) as Buffer
 
 export type Stamp = {
@@ -31,22 +37,22 @@ export type Stamp = {
 }
 
 type Disk = {
-  /** Where a guest has had it last. */
+  /** The VM, slot and host in which a guest last used the disk. */
   vm: string
   name: string
   slot: number
   host: SimHost
-  /** The site that has it, which a move of a stopped holder changes too. */
+  /** The site that has the disk. It also changes when the disk's VM moves while stopped. */
   site: string
   seenMs: number
-  /** When a guest has last found its data in a volume of another name. */
+  /** The last time at which a guest found this disk's data in a volume of another name. */
   renamedMs?: number
-  /** As `nameOf`, if it has come to another site under another name. */
+  /** The volume's new name, in the form of `nameOf`, if it was renamed on arrival at another site. */
   alias?: string
   readonly volume: string | undefined
   /** The stamp that the next guest has to find. */
   last: Stamp | undefined
-  /** Its only copy was on a host that has died. */
+  /** Whether the disk's only copy was on a host that has died. */
   isLost: boolean
 }
 
@@ -56,15 +62,15 @@ export class Data {
   readonly #flag: Flag
   readonly #stamps: Stamp[] = []
   readonly #disks = new Set<Disk>()
-  /** VMs that a fleet has had. One that leaves it may take an update along. */
+  /** The VMs that have ever belonged to a fleet. A VM that leaves its fleet may still have an update pending. */
   readonly #tills = new Set<string>()
-  /** By VM, its site and the epoch in which it came there. It has brought its disks along. */
+  /** Each VM's site, and the epoch in which the VM arrived there with its disks. */
   readonly #homes = new Map<string, { readonly epoch: Epoch; readonly site: string }>()
   readonly #epochs = new Map<string, readonly { epoch: Epoch; host: SimHost; sinceMs: number }[]>()
   readonly #writtenMs = new WeakMap<object, number>()
-  /** By VM, the time of the oldest recovery point that it has ever had. */
+  /** The time of the oldest recovery point that each VM has ever had. */
   readonly #firstSavedMs = new Map<string, number>()
-  /** By VM, when its TPM got its keys. */
+  /** The time at which each VM's TPM got its keys. */
   readonly #keyedMs = new Map<string, number>()
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -101,7 +107,8 @@ export class Data {
       const isVoid =
         newest !== undefined && this.#shops.dead.has(newest.host) && this.#isPlacedByRecoveredLog(guest)
       const order = isVoid ? 1 : compareEpochs(guest.epoch, newest?.epoch ?? [0, 0, 0, 0])
-      // What a guest writes after an operator has forced a newer one, or its deletion, is promised to nobody.
+      // Writes of a guest need not survive once an operator has forced a newer guest to start, or forced the VM's
+      // deletion.
       if (order < 0 || isDrill(guest.spec)) continue
       if (!vms.has(guest.vm) && this.#orders.mayDestroy(guest.vm, 'disk 0')) continue
       if (order > 0)
@@ -117,22 +124,22 @@ export class Data {
   saved({ atMs, vm }: { readonly atMs: number; readonly vm: string }): void {
     const { world } = this.#shops
     const ageMs = world.clock().wallMs() - atMs
-    // After a jump of its host's clock the point may be of any time.
+    // A recovery point from the future means that its host's clock has jumped, so the point may be of any age.
     const madeMs = ageMs < -WRITE_MS ? 0 : world.nowMs - ageMs
     this.#firstSavedMs.set(vm, Math.min(madeMs, this.#firstSavedMs.get(vm) ?? Infinity))
   }
 
-  /** Its last site, also after it was deleted. */
+  /** Returns the last site of a VM, even after the VM was deleted. */
   siteOf(vm: string): string | undefined {
     return this.#homes.get(vm)?.site
   }
 
-  /** The last acknowledged stamp on the VM's first disk. */
+  /** Returns the last acknowledged stamp on the VM's first disk. */
   lastOf(vm: string): Stamp | undefined {
     return this.#disks.values().find((disk) => disk.vm === vm && disk.slot === 0)?.last
   }
 
-  /** Writes off what no other host has. */
+  /** Marks as lost the disks of a dead host of which no other host has a copy. */
   died(host: SimHost, hasCopy: (vm: string, volume: string | undefined) => boolean): void {
     for (const disk of this.#disks) {
       const free = this.#shops.stateOf(disk.site)?.volumes?.find(({ name }) => name === disk.volume)
@@ -142,7 +149,7 @@ export class Data {
     }
   }
 
-  /** The disks that no guest has had since that time, although no command has destroyed them. */
+  /** Returns the disks that no guest has used since `sinceMs`, although no command has destroyed them. */
   unseenSince(sinceMs: number): Disk[] {
     return [...this.#disks].filter(
       (disk) =>
@@ -171,7 +178,7 @@ export class Data {
     this.#keyedMs.set(vm, this.#shops.world.nowMs)
   }
 
-  /** Whether the VM may have a recovery point that lacks a write of that time. */
+  /** Returns whether the VM may have a recovery point that lacks a write made at `atMs`. */
   #wasSavedBefore(vm: string, atMs: number): boolean {
     return (this.#firstSavedMs.get(vm) ?? 0) < atMs + WRITE_MS
   }
@@ -183,7 +190,7 @@ export class Data {
       this.#stamps[Number(/^stamp (\d+)/.exec(Buffer.from(content?.subarray(0, 32) ?? []).toString())?.[1])]
     const here = { vm, name: spec.name, slot, host, site: host.terms.site, seenMs: this.#shops.world.nowMs }
     const known = this.#diskOf(guest, slot, volume, found)
-    // The updates of a fleet replace its system.
+    // A fleet's updates replace the system disk of its VMs, so that disk is not checked.
     const isSystem = slot === 1 && this.#tills.has(vm)
     const fault = isSystem ? undefined : this.#faultOf(guest, { slot, volume }, known, found)
     if (fault !== undefined)
@@ -217,19 +224,19 @@ export class Data {
   ): Disk | undefined {
     const all = [...this.#disks].filter((disk) => disk.volume === volume)
     if (volume === undefined) return all.find((disk) => disk.vm === vm && disk.slot === slot)
-    // A guest runs at its new site before the log there has it.
+    // The disk is also matched by VM, because a guest runs at its new site before the log of that site lists the VM.
     const near = all.filter((disk) => disk.site === host.terms.site || disk.vm === vm)
     const known = near.find((disk) => disk === found?.disk) ?? near.at(-1)
-    // A volume may come back under another name, when its own is taken. Its data is then accounted for.
+    // A volume may come back under another name when its own name is taken. Its data then counts as found.
     if (known !== undefined || found === undefined) return known
     const { disk } = found
     if (follows(found, disk.last)) disk.renamedMs = this.#shops.world.nowMs
-    // A guest that arrives has the old name until the log of its new site has seen that it is taken.
+    // An arriving guest uses a volume's old name until the log of the new site has found that the name is taken.
     const isNamesake = (each: Disk): boolean =>
       each !== disk && each.volume === disk.volume && each.site === disk.site
     if (disk.vm === vm && follows(found, disk.last) && this.#disks.values().some(isNamesake))
       this.#disks.delete(disk)
-    // The recovery of a site takes it along as its replica has it, and so does a fork of a dead host's VM.
+    // The recovery of a site brings a volume along in the state of its replica, and so does a fork of a dead host's VM.
     const hasCome =
       disk.vm === vm ||
       (disk.site !== host.terms.site && this.siteOf(disk.vm) === host.terms.site) ||
@@ -252,7 +259,8 @@ export class Data {
     if (!known.isLost && !this.#mayGoBack(vm, known.seenMs) && !this.#mayGoBack(known.vm, known.seenMs))
       return found === undefined ? 'blank disk' : 'lost write'
     if (found !== undefined) return slot === 0 && !isRelated(found, known) ? 'data of another' : undefined
-    // A point may be older than the first write. But a volume that the point lacks must not be made anew.
+    // A blank disk is acceptable if a recovery point is older than the first write. But a volume that the point lacks
+    // must not be recreated empty.
     const isMadeAnew = volume !== undefined && host.disks.shelf.vms.get(vm)?.[slot]?.standsFor !== undefined
     const firstMs = this.#stamps.find(({ disk }) => disk === known)?.atMs ?? 0
     return isMadeAnew || !this.#wasSavedBefore(vm, firstMs) ? 'blank disk' : undefined
@@ -262,7 +270,8 @@ export class Data {
     const isForced = this.#orders
       .about(vm)
       .some(({ command, forces }) => forces === true && command === 'vm start')
-    // The guest that a restore replaces may run on for a while, and one that was given up until its host is back.
+    // The guest that a restore replaces may run on for a while. A guest that was abandoned by force may run until its
+    // host is back.
     const lastMs = ({ forces }: { forces?: boolean }): number =>
       forces === true ? this.#epochSinceMs(vm, sinceMs) : sinceMs - WRITE_MS
     return (
@@ -275,7 +284,7 @@ export class Data {
     )
   }
 
-  /** When the epoch began that the VM had at that time. */
+  /** Returns the start time of the epoch that the VM had at `atMs`. */
   #epochSinceMs(vm: string, atMs: number): number {
     return this.#epochs.get(vm)?.findLast(({ sinceMs }) => sinceMs <= atMs)?.sinceMs ?? 0
   }
@@ -283,7 +292,7 @@ export class Data {
   #mayBeGone(disk: Disk): boolean {
     const names = [nameOf(disk), disk.alias ?? []].flat()
     if (disk.isLost || names.some((name) => this.#orders.mayDestroy(disk.vm, name))) return true
-    // An earlier state may lack a disk that was added. A volume outlives even that.
+    // A rollback may remove a disk that was added later. A volume must survive even a rollback.
     return disk.volume === undefined && disk.slot > 0 && this.#mayGoBack(disk.vm, disk.seenMs)
   }
 }
@@ -299,7 +308,7 @@ export function follows(stamp: Stamp | undefined, earlier: Stamp | undefined): b
   return at === earlier
 }
 
-/** Whether the stamp was written to this disk, or to one from which it was copied. */
+/** Returns whether the stamp was written to this disk, or to a disk from which this disk was copied. */
 function isRelated(stamp: Stamp, disk: Disk): boolean {
   for (let at = disk.last; at !== undefined; at = at.after) if (at.disk === stamp.disk) return true
   return stamp.disk === disk

@@ -1,4 +1,4 @@
-/** What is wrong with each VM in truth: it does not run as wanted, or is not protected as asked. */
+/** Finds, from the simulator's ground truth, the VMs that do not run as wanted or are not protected as their spec asks. */
 import { drillName } from '../../../node/features/backups/drill.ts'
 import { parseSpan } from '../../../node/vm/protection.ts'
 import type { SimHost } from '../../host.ts'
@@ -15,7 +15,10 @@ export function ailmentsOf({ orders, shops }: { readonly orders: Orders; readonl
   })
 }
 
-/** Whether its site has three hosts in service, and nothing in its spec keeps one of them from being its standby. */
+/**
+ * Returns whether a VM can be armed: its site has three hosts in service, and nothing in its spec keeps any of them
+ * from being its standby.
+ */
 export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
   const hosts = shops.up(site).filter((host) => !isDrained(shops, host))
   const isChoosy =
@@ -40,7 +43,10 @@ function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
   return undefined
 }
 
-/** A drill gives its guest ten minutes to pass the check, which a broken system never does. */
+/**
+ * Returns whether a drill is still waiting for this VM. A drill gives its guest ten minutes to pass the check, which a
+ * broken system never does.
+ */
 const isInTrial = (shops: Shops, { host, id, record, site }: Vm): boolean =>
   host.disks.isBroken(id) &&
   shops
@@ -51,12 +57,18 @@ const isInTrial = (shops: Shops, { host, id, record, site }: Vm): boolean =>
 const isDrained = (shops: Shops, { terms }: SimHost): boolean =>
   shops.up().some(({ node }) => node?.context.agreement.mesh.state.peers[terms.id]?.draining === true)
 
-/** A move waits half an hour for a silent destination, unless that is removed. Its guest still has to run. */
+/**
+ * Returns whether a move may still be waiting for its dead destination. A move waits half an hour, unless the
+ * destination is removed. The guest still has to run meanwhile.
+ */
 const isAwaited = (shops: Shops, destination: string): boolean =>
   shops.dead.has(shops.hostOf(destination) as SimHost) &&
   shops.up().some(({ node }) => node?.context.agreement.mesh.state.peers[destination] !== undefined)
 
-/** A fleet takes its VM back from a broken revision, unless an operator has restored that. */
+/**
+ * Reports a fleet's VM that runs a broken revision. The fleet must roll such a VM back, unless an operator has restored
+ * the broken state.
+ */
 function whyBroken(orders: Orders, { host, id, isOfFleet, record }: Vm): string | undefined {
   if (!isOfFleet || record.wanted === 'stopped' || !host.disks.isBroken(id)) return undefined
   return orders.about(id).some(({ command }) => command.endsWith('restore'))
@@ -77,7 +89,7 @@ function whyUnprotected(shops: Shops, vm: Vm): string | undefined {
     const hosts = shops.cluster.hosts.filter(({ terms: { name, site } }) =>
       [name, site, `${site}/${name}`].includes(holder),
     )
-    // With a synchronous copy, a holder of its own site is only the preferred standby.
+    // With a synchronous copy, a replica holder in the VM's own site only names the preferred standby.
     if (rpo === '0' && hosts[0]?.terms.site === vm.site) continue
     const held = hosts.flatMap((each) =>
       each === host ? [] : (each.node?.context.points.holdings.of(id) ?? []),

@@ -1,4 +1,7 @@
-/** Success means that it happened: what is true of guests, disks and backups when a command exits with 0, and what stays of it. */
+/**
+ * Checks that a command which exits with 0 has had its effect on guests, disks and backups, and that its snapshots and
+ * backups are kept.
+ */
 import type { SimHost } from '../../host.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import { PLACES, type Shops, type Vm } from '../shops.ts'
@@ -13,9 +16,9 @@ export class Results {
   readonly #orders: Orders
   readonly #data: Data
   readonly #flag: Flag
-  /** What the VM of each command had written when it was typed. */
+  /** For each command, the last stamp that its VM had written when the command was typed. */
   readonly #before = new Map<Order, Stamp | undefined>()
-  /** By the id of the point. */
+  /** The recovery points that have to stay, by id. */
   readonly #points = new Map<string, Kept>()
   readonly #backups = new Map<string, Vm>()
 
@@ -30,7 +33,7 @@ export class Results {
     for (const id of order.vms.keys()) this.#before.set(order, this.#data.lastOf(id))
   }
 
-  /** For a command that no fault has met. */
+  /** Checks the effect of a successful command. Call it only if no fault has disturbed the command. */
   succeeded(order: Order): void {
     const [id = '', ...more] = order.vms.keys()
     const vm = this.#shops.vms().get(id)
@@ -42,7 +45,10 @@ export class Results {
     if (fault !== false) this.#flag('false success', vm.address, `${fault} after ${order.text}`)
   }
 
-  /** Notes the snapshots, history and backups that exist. No rule of the chain lets one expire within a run. */
+  /**
+   * Records the snapshots, scheduled recovery points and backups that exist. No retention rule of the chain lets any of
+   * them expire within a run.
+   */
   look(): void {
     for (const vm of this.#shops.vms().values())
       for (const { keepMs = Infinity, point, role } of vm.host.node?.context.points.holdings.of(vm.id) ??
@@ -137,7 +143,10 @@ export class Results {
     }
   }
 
-  /** The VM goes on from what was written when `saving` was typed, and has nothing from between that command and `using`. */
+  /**
+   * Checks the data of a copied or restored VM, and returns the fault or false. The VM must have all writes from before
+   * the command `saving`, and no writes from between `saving` and the command `using`.
+   */
   #lacks(vm: Vm | undefined, saving: Order | undefined, using: Order): string | false {
     if (vm === undefined) return 'there is no such VM'
     if (saving?.end !== 'done' || saving.vms.size > 1 || this.#shops.guestOf(vm) === undefined) return false
@@ -156,6 +165,6 @@ export class Results {
   }
 }
 
-/** For how long a command whose end is unknown is taken to work on. */
+/** The time for which a command with an unknown outcome is assumed to keep working. */
 const STRAGGLING_MS = 30_000
 const HOUR_MS = 3_600_000

@@ -1,4 +1,7 @@
-/** A broken revision of the fleet stays in its first wave. Every revision has the same first wave, so only one site ever gets one. */
+/**
+ * Checks that a broken revision of the fleet does not spread beyond its first wave. Every revision has the same first
+ * wave, so only one site may ever get a broken revision.
+ */
 import type { Flag } from '../orders.ts'
 import { FLEET, type Shops } from '../shops.ts'
 
@@ -20,7 +23,7 @@ export class Rollouts {
       if (!isBroken) this.#broken.delete(vm)
       if (spec.name !== FLEET || this.#broken.has(vm) || !isBroken) continue
       this.#broken.add(vm)
-      // A VM that comes back from a point may bring a broken system along.
+      // A VM that is restored from a recovery point may bring a broken system along, which is not the rollout's fault.
       if (host.disks.renewalOf(vm) === undefined) continue
       const { site } = host.terms
       const revision = host.node?.context.agreement.mesh.state.fleets?.[FLEET]?.revisions.at(-1)?.number ?? 0

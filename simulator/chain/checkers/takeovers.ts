@@ -1,4 +1,7 @@
-/** *Armed* means that the standby can start the VM: after a takeover by lease a guest runs, unless something else has come between. */
+/**
+ * Checks that the standby of an *armed* VM can really start it. After an automatic takeover a guest must run, unless
+ * another fault or command has interfered.
+ */
 import type { SimHost } from '../../host.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
@@ -11,7 +14,7 @@ export class Takeovers {
   readonly #shops: Shops
   readonly #orders: Orders
   readonly #flag: Flag
-  /** By VM, the host on which it has last run as armed, and when. */
+  /** For each VM, the host on which it last ran while armed, and when. */
   readonly #armed = new Map<string, { readonly host: SimHost; readonly atMs: number; takenMs?: number }>()
   readonly #startedMs = new WeakMap<object, number>()
 
@@ -21,7 +24,10 @@ export class Takeovers {
     this.#flag = flag
   }
 
-  /** @param isCalm Whether no fault has met that host since that time. */
+  /**
+   * Flags armed VMs that have not started in time after a takeover. @param isCalm Returns whether `host` has had no
+   * fault since `sinceMs`.
+   */
   look(isCalm: (host: SimHost, sinceMs: number) => boolean): void {
     const shops = this.#shops
     const { nowMs } = shops.world
@@ -53,7 +59,7 @@ export class Takeovers {
     const newcomers = this.#shops
       .guests()
       .filter((guest) => guest.host === host && (this.#startedMs.get(guest.life) ?? 0) >= sinceMs)
-    // One of them may have taken its port.
+    // A guest that has recently started on this host may have taken the VM's forwarded port.
     return newcomers.some((guest) => guest.spec.nics.some(({ forwards }) => forwards !== undefined))
   }
 }

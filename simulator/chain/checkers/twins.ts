@@ -1,9 +1,15 @@
-/** No machine runs twice unless an operator has forced that. A VM that came back under a new id is the same machine, with its MAC address. */
+/**
+ * Checks that no machine runs twice unless an operator has forced that. A VM that came back under a new id is the same
+ * machine, with its MAC address.
+ */
 import { macOf } from '../../../node/vm/mac.ts'
 import type { Flag, Orders } from '../orders.ts'
 import type { Guest, Shops } from '../shops.ts'
 
-/** After a suspend the old guest of a VM that was taken over may run this long, and loses no write. */
+/**
+ * The time for which the old guest of a VM that was taken over may still run after its host wakes from suspend. No
+ * write is lost in that time.
+ */
 const WAKING_MS = 1_000
 
 export function checkTwins(shops: Shops, orders: Orders, flag: Flag): void {
