@@ -1,7 +1,7 @@
 /**
- * `godwit up`: runs a peer in the foreground, with its control socket and its status endpoint. SIGTERM or SIGINT drains: the peer is no longer
- * ready, takes no new commands, stops, and then closes its connections. Guests go on under their keepers, unless the host goes down
- * (host-shutdown.ts).
+ * `godwit up`: runs a peer in the foreground, with its control socket and its status endpoint. SIGTERM or SIGINT
+ * drains: the peer is no longer ready, takes no new commands, stops, and then closes its connections. Guests keep
+ * running under their keepers, unless the host goes down (host-shutdown.ts).
  */
 import assert from 'node:assert/strict'
 import { flushCompileCache } from 'node:module'
@@ -24,14 +24,20 @@ import { endUnit, notifyReady } from './base/systemd.ts'
 export type Starting = {
   readonly peer: Peer
   readonly name: string
-  /** Once guests are found and its groups have leaders, or after some seconds without. */
+  /**
+   * Resolves once the running guests are found and the peer's groups have leaders, or after some seconds without
+   * leaders.
+   */
   readonly started: Promise<void>
 }
 export type StartPeer = (config: Config, log: Log) => Promise<Starting>
 
-/** Well below the 90 s after which systemd kills. A store that cannot be synced in this time hangs. */
+/**
+ * The timeout for stopping, well below the 90 s after which systemd kills the peer. A store that cannot be synced in
+ * this time is hung.
+ */
 const DRAIN_MS_MAX = 20_000
-/** Time to send the answer to `godwit leave`. */
+/** The delay before a peer that has left its mesh stops, so that it can still answer `godwit leave`. */
 const LEFT_MS = 500
 
 /**
@@ -72,7 +78,7 @@ export async function up(
     }
     await started
     if (config.http.listen !== 'off' && stopReason === undefined) {
-      // Loaded only if needed, to save memory.
+      // The status server is loaded only if needed, to save memory.
       const { serveStatus } = await import('./endpoints/status/server.ts')
       const { certFile, hosts, keyFile, listen, tokens } = config.http
       const tls = certFile === '' ? undefined : { certFile, keyFile }
@@ -102,7 +108,7 @@ export async function up(
     'ready',
   )
   await notifyReady()
-  // Written now, because a peer that is killed cannot, and would start slowly the next time.
+  // Write the compile cache now. A peer that is killed cannot write it at exit, and would start slowly the next time.
   flushCompileCache()
   const { gone } = opened.peer
   const left = gone?.then(async (why) => {
@@ -118,7 +124,7 @@ export async function up(
   return close(opened, log)
 }
 
-/** A peer runs its guests, whatever its viewers can see. */
+/** Opens the control socket for viewers. A failure is only logged, because the peer must run its guests anyway. */
 async function serveViewers(
   serving: Omit<Parameters<typeof serveControl>[0], 'socket'>,
   { viewerGroup: group, viewerSocket: socket }: Config,
@@ -165,7 +171,7 @@ async function close(
   return outcome
 }
 
-/** An address in use is reported as such, with whichever port it was. */
+/** Turns an IO failure with EADDRINUSE into ADDRESS_IN_USE, for any of the peer's listeners. */
 function explained(failure: Failure): Failure {
   if (failure.code !== 'IO' || !/EADDRINUSE/.test(failure.why)) return failure
   return { code: 'ADDRESS_IN_USE', address: failure.path }

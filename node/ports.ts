@@ -1,4 +1,7 @@
-/** All of the world that a peer touches: real in open-ports.ts, simulated in simulator/host.ts. */
+/**
+ * The ports are the interfaces through which a peer reaches the outside world. They are real in open-ports.ts, and
+ * simulated in simulator/host.ts.
+ */
 import type { Backups } from '../storage/backup/backups.ts'
 import type { Blocks } from '../migration/block-dedup/bases.ts'
 import type { Gateway } from '../migration/torrent/gateway.ts'
@@ -32,7 +35,7 @@ import type { SealingKeys } from './reconcile/host-secrets.ts'
 import type { BugMark } from './base/events/bugs.ts'
 import type { Upgrades } from './drivers/upgrades.ts'
 
-/** `() => import(path)`. */
+/** A function that loads a module, written as `() => import(path)`. */
 export type Module<T> = () => PromiseLike<T>
 
 export type Ports = {
@@ -40,26 +43,26 @@ export type Ports = {
   readonly dice: Dice
   /** Loads code that not every peer needs. */
   readonly load: <T>(module: Module<T>, done: Done<T>) => void
-  /** Id of this boot of the machine. */
+  /** The id of the machine's current boot. */
   readonly boot: string
   /** The bug that has ended an earlier process of this peer. */
   readonly crash?: BugMark | undefined
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory
-  /** Absent without a network. */
+  /** Counts the traffic with other peers. It is absent if the peer has no network. */
   readonly meter?: Meter
-  /** Open while a join token of this peer is valid. */
+  /** The listener for joining peers, which is open while a join token of this peer is valid. */
   readonly joinListener: JoinListener
   readonly tunnels: TunnelDevices
   readonly store: Store
-  /** Without it no history of load is kept. */
+  /** The store of the load history. If it is absent, no history is kept. */
   readonly loadHistory?: HistoryStore
   readonly outside: MarkPort
-  /** Writes to the log and to the journal. */
+  /** Writes events to the process's log and to the journal. */
   readonly events: EventLog
   readonly journal: Journal
-  /** Journals of other peers; without it this peer keeps none, and sends none. */
+  /** The copies of other peers' journals. Without this port, the peer neither stores nor sends journal copies. */
   readonly copies?: JournalCopies
   readonly chunks: ChunkStore
   readonly manifests: ManifestStore
@@ -67,10 +70,10 @@ export type Ports = {
   readonly blocks?: Blocks
   readonly images: ImageFiles
   readonly gateway: Gateway
-  /** Folders and buckets outside the mesh. */
+  /** The backup repositories: folders and buckets outside the mesh. */
   readonly backups?: Backups
   readonly drivers: Drivers
-  /** The ways into the guests of this host. */
+  /** Access to the guests of this host, such as to their consoles. */
   readonly guestAccess: GuestAccess
   readonly routers: Routers
   readonly userData: UserDataFiles
@@ -80,17 +83,23 @@ export type Ports = {
   readonly vitals: () => Vitals
   /** Begins to measure how slow this host's CPU is, and returns the function that gives the result (node/base/slowness.ts). */
   readonly watchSlowness: () => () => number
-  /** What a bug report needs of this host and this process, as texts by the names of their files. It has no secrets. */
+  /** Collects the facts about this host and process for a bug report, as texts by file name. They contain no secrets. */
   readonly diagnose?: (profileMs: number, done: Done<Record<string, string>>) => void
-  /** Where alerts are sent. Absent: the configuration names no webhook and no program. */
+  /** The targets to which alerts are sent; absent if the configuration names none. */
   readonly alertTargets?: readonly AlertTarget[]
-  /** Absent: the configuration has no `traces.endpoint`. */
+  /** Makes trace spans. It is absent if the configuration has no `traces.endpoint`. */
   readonly spans?: Spans
-  /** Absent: the configuration has no `placement.command`. */
+  /** Runs the administrator's placement program. It is absent if the configuration has no `placement.command`. */
   readonly placementProgram?: PlacementProgram
-  /** Absent: the configuration has no `upgrade.signers`, or the peer is not of the Debian package. */
+  /**
+   * Upgrades Godwit on this host. It is absent if the configuration has no `upgrade.signers`, or the peer is not from
+   * the Debian package.
+   */
   readonly upgrades?: Upgrades | undefined
-  /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. The code of `keys` is loaded at its first use. */
+  /**
+   * `make` returns a fresh secret of 32 bytes, and `hash` a secret's SHA-256 in hex. `keys` gives the sealing keys, and
+   * loads its code at the first use.
+   */
   readonly secrets: {
     make(): Uint8Array
     hash(secret: Uint8Array): string

@@ -1,4 +1,7 @@
-/** The npm package for laptops: the commands that ask a peer, without the peer, native libraries or scripts. */
+/**
+ * Builds the npm package for laptops. It has the commands that send requests to a peer, but no peer, native libraries
+ * or scripts.
+ */
 import assert from 'node:assert/strict'
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, matchesGlob, relative } from 'node:path'
@@ -9,15 +12,15 @@ import { copyPackages } from './packages.ts'
 import { BUILT_PAGES } from './pages.ts'
 import { about, PROJECT, run, toJson } from './project.ts'
 
-/** What commands load when they work on a host. */
+/** The modules that commands load only when they work on a host, and that this package leaves out. */
 const OF_HOST =
   'node/{start.ts,peer.ts,base/log.ts,cluster/data-folder/*,observation/alerts/targets.ts,cli/{doctor/*,boxes/first-boot.ts}}'
 const OF_PEER = ['level', 'hypercore', 'webtorrent']
 
-/** @returns The file. */
+/** @returns The path of the package. */
 export async function makeLaptopPackage(into: string): Promise<string> {
   const root = join(PROJECT, 'dist/laptop')
-  // npm leaves out node_modules at the top of a package.
+  // The application is in a subfolder, because npm leaves out node_modules at the top of a package.
   const [app, code] = [join(root, 'app'), join(root, 'app/node')]
   const manifest = {
     ...about(),

@@ -33,7 +33,7 @@ function commandEntry(command: Command): string {
 const optionEntry = ({ flags, summary }: OptionRow): string => entry(flags, summary)
 const entry = (term: string, text: string): string => `.TP\n.B ${plain(term)}\n${plain(text)}\n`
 
-/** Without what roff reads as a command: a backslash, and a dot or quote at the start of a line. */
+/** Escapes the characters that roff reads as commands: a backslash, and a dot or quote at the start of a line. */
 const plain = (text: string): string =>
   text
     .replaceAll('\\', '\\e')

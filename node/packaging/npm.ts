@@ -5,14 +5,14 @@ import { manualPage } from './manual-page.ts'
 import { about, PROJECT, readJson, run, toJson } from './project.ts'
 
 /**
- * @param application Its folder (application.ts).
- * @returns The file.
+ * @param application The application's folder (application.ts).
+ * @returns The path of the package.
  */
 export function makeNpmPackage(application: string, into: string): string {
   const root = join(PROJECT, 'dist/npm')
   rmSync(root, { recursive: true, force: true })
   mkdirSync(root)
-  // npm leaves out node_modules at the top of a package.
+  // The application is in a subfolder, because npm leaves out node_modules at the top of a package.
   cpSync(application, join(root, 'dist/app'), { recursive: true })
   for (const file of ['LICENSE', 'README.md', 'docs/examples'])
     cpSync(join(PROJECT, file), join(root, file), { recursive: true })

@@ -1,18 +1,27 @@
-/** Copies npm packages with all that they depend on, without what a peer on Linux never reads. */
+/** Copies npm packages with all their dependencies, leaving out the files that a peer on Linux never reads. */
 import { copyFileSync, existsSync, globSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join, relative } from 'node:path'
 import { platformPackage } from './platform-packages.ts'
 import { type Arch, PROJECT, readJson } from './project.ts'
 
-/** Replaced by modules of migration/webtorrent/ before anything loads them. */
+/** Packages that are not copied, because modules of migration/webtorrent/ replace them before anything loads them. */
 const REPLACED = new Set(['webrtc-polyfill', 'utp-native', 'bencode', 'cross-fetch-ponyfill'])
 
-/** Everything else in a package is for its developers, TypeScript or other programs. */
+/**
+ * Matches the files that Node can load. Everything else in a package is for its developers, TypeScript or other
+ * programs.
+ */
 const LOADED = /\.([cm]?js|json|node)$/
-/** Folders by these names hold what is loaded, too, where they are not the package's own: yaml/dist/doc. */
+/**
+ * Matches tests, docs, browser builds and the like. Folders match only at the top of a package, because deeper folders
+ * with these names may hold code, as yaml/dist/doc does.
+ */
 const NEVER_LOADED =
   /^(tests?|__tests__|docs?|examples?|bench(mark)?s?|coverage|\.[^/]+)\/|\.min\.js$|\.chromeapp\.js$|\.bc\.js$/
-/** These packages have each module in both forms, and only `import` loads them. prom-client requires `api`. */
+/**
+ * Matches the CommonJS duplicates in OpenTelemetry's packages, which are loaded only with `import`. `api` keeps both
+ * forms, because prom-client loads it with `require`.
+ */
 const SECOND_FORM = /\/@opentelemetry\/(?!api\/).*\.cjs$/
 const LICENCE = /^(licen[cs]e|copying|notice|copyright)[^/]*$/i
 
@@ -28,7 +37,7 @@ type Manifest = {
   readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>
 }
 
-/** Into node_modules of `folder`, and a list of their licences beside it. */
+/** Copies the packages into node_modules of `folder`, and writes a list of their licences beside it. */
 export function copyPackages(names: readonly string[], folder: string, archs: readonly Arch[]): void {
   const found = new Map<string, Manifest>()
   for (const name of names) follow(name, PROJECT, archs, found)
@@ -43,7 +52,10 @@ export function copyPackages(names: readonly string[], folder: string, archs: re
   writeFileSync(join(folder, 'THIRD-PARTY-LICENSES'), `${HEADING}${licences.sort().join('')}\n${MIT}`)
 }
 
-/** Packages for one kind of processor come from elsewhere if this machine has another. */
+/**
+ * Returns the path that a package would have in node_modules. A package for another architecture is downloaded to a
+ * different folder.
+ */
 const inModules = (path: string, { name }: Manifest): string =>
   path.startsWith(join(PROJECT, 'node_modules')) ? path : join(PROJECT, 'node_modules', name)
 
@@ -73,7 +85,7 @@ function follow(name: string, from: string, archs: readonly Arch[], found: Map<s
   }
 }
 
-/** Where Node would find it. */
+/** Returns the folder in which Node would find the package when it is imported from `from`. */
 function installed(name: string, from: string): string | undefined {
   for (let folder = from; folder.startsWith(PROJECT); folder = dirname(folder)) {
     const path = join(folder, 'node_modules', name)
@@ -82,7 +94,7 @@ function installed(name: string, from: string): string | undefined {
   return undefined
 }
 
-/** @returns The file with its licence, or ''. */
+/** @returns The name of the package's licence file, or '' if it has none. */
 function copyPackage(from: string, to: string, archs: readonly Arch[]): string {
   const files = globSync('**/*', { cwd: from, exclude: (path) => path === 'node_modules' })
   const licence = files.find((file) => LICENCE.test(file))
@@ -96,7 +108,7 @@ function copyPackage(from: string, to: string, archs: readonly Arch[]): string {
   return licence ?? ''
 }
 
-/** Whether a native library is for glibc on one of these machines; true of all other files. */
+/** Whether a native library is built for glibc on one of `archs`. Returns true for all other files. */
 const runsOn = (archs: readonly Arch[], path: string): boolean =>
   !path.endsWith('.node') ||
   (archs.some((arch) => path.includes(`linux-${arch}/`)) &&

@@ -1,4 +1,4 @@
-/** The bundle and the packages have finished pages in place of the modules that build them. */
+/** Supplies the finished web pages, which the bundle and the packages contain in place of the modules that build them. */
 import { uiHtml } from '../cli/ui/ui-html.ts'
 import { pageHtml } from '../endpoints/status/page-html.ts'
 

@@ -1,4 +1,7 @@
-/** npm packages with programs or libraries for one kind of processor, also for another than this machine's. */
+/**
+ * Provides npm packages with native programs or libraries, including packages for another architecture than this
+ * machine's.
+ */
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
@@ -8,7 +11,7 @@ type Lock = {
   readonly packages: Readonly<Record<string, { readonly version: string; readonly integrity: string }>>
 }
 
-/** @returns Its folder: the installed one, or one that npm downloads once, as package-lock.json has it. */
+/** Returns the package's folder. If the package is not installed, npm downloads the version in package-lock.json once. */
 export function platformPackage(name: string): string {
   const installed = join(PROJECT, 'node_modules', name)
   if (existsSync(installed)) return installed

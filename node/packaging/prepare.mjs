@@ -1,6 +1,7 @@
 /**
- * Runs first where npm prepares Godwit from a git URL. With --global npm prepares its temporary clone as if that was to be installed globally:
- * it links the clone, which it then deletes, and gets no packages for it. So a folder takes the place of the link, and the packages are installed here.
+ * Runs first when npm prepares Godwit from a git URL. With --global, npm prepares its temporary clone as if the clone
+ * were to be installed globally: it links the clone, which it later deletes, and installs no dependencies for it. So
+ * this script replaces the link with a folder, and installs the dependencies.
  */
 import { spawnSync } from 'node:child_process'
 import { lstatSync, mkdirSync, realpathSync, rmSync } from 'node:fs'
@@ -11,7 +12,7 @@ if (isGlobal === 'true') {
   const link = join(prefix, 'lib/node_modules/godwit')
   if (isLinkToHere(link)) {
     rmSync(link)
-    // npm unpacks the package into it afterwards.
+    // npm unpacks the package into this folder afterwards.
     mkdirSync(link)
   }
   const install = [

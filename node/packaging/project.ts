@@ -1,11 +1,11 @@
-/** What all packages are made from: this checkout, and programs that run in it. */
+/** Helpers for building all packages: the path and metadata of this checkout, and running programs in it. */
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export const PROJECT = join(import.meta.dirname, '../..')
 
-/** As Node names them. */
+/** The architectures, by Node's names. */
 export type Arch = 'x64' | 'arm64'
 
 export type About = {
@@ -21,7 +21,11 @@ export function about(): About {
   return { name, version, description, license, engines }
 }
 
-/** @throws Error with what the program printed, when it fails. */
+/**
+ * Runs a program and returns its output.
+ *
+ * @throws Error with the program's output, if the program fails.
+ */
 export function run(
   program: string,
   args: readonly string[],

@@ -1,6 +1,7 @@
 /**
- * The Raft groups on this peer: the mesh's and its site's, in which everything is agreed on, and copies of other sites' logs.
- * It also chooses the voters, asks peers of other sites to keep a copy, and sends the logs to peers that are not members.
+ * Sets up the Raft groups on this peer: the mesh's group, its own site's group, and the copies of other sites' logs. It
+ * also chooses the voters, asks peers of other sites to keep a log copy, and sends the logs to peers that are not
+ * members.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import { membersOf, votersOf } from '../../protocols/raft/configuration.ts'
@@ -40,20 +41,26 @@ import { hostFleetOf } from '../state/mesh-fleets.ts'
 
 type Dependencies = {
   readonly network: Pick<Network, 'authority' | 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
-  /** Made after the groups, whose state it publishes. */
+  /**
+   * Returns the observation part. It is a getter because that part is created after the groups, whose state it
+   * publishes.
+   */
   observation(): Pick<Observation, 'digest' | 'liveness'>
-  /** The agreed state of a group has changed. */
+  /** Called when the committed state of a group has changed. */
   changed(): void
-  /** The mesh's has, by this command; by any number of them when it is undefined. */
+  /** Called when a command has changed the mesh's state. `undefined` stands for any number of commands. */
   meshChanged(command: MeshCommand | undefined): void
-  /** The log of this peer's site was quarantined, and another generation's takes its place. */
+  /** Called when the log of this peer's site was quarantined, and the log of another generation takes its place. */
   siteLogReplaced(): void
 }
 
-/** States of membership in which a peer may well answer: a suspect that a group waits for does not. */
+/** The SWIM states in which a peer is likely to answer. A suspect peer that a group is waiting for is unlikely to. */
 const ANSWERS: ReadonlySet<string> = new Set(['alive', 'unknown'])
 
-/** A host that boots cut off from its groups is ready all the same, and runs its VMs. */
+/**
+ * The longest wait for leaders at the start. A host that boots while cut off from its groups still becomes ready, and
+ * runs its VMs.
+ */
 const READY_MS = 5_000
 
 export class Groups {
@@ -100,13 +107,13 @@ export class Groups {
     this.copies.start()
   }
 
-  /** Takes part in choosing members, once membership can tell which peers are reachable. */
+  /** Starts choosing voters and the holders of log copies. Call it once SWIM can tell which peers are reachable. */
   startSelection(): void {
     this.voters.start()
     this.#tasks.nowAndEvery(PLACE_COPIES_MS, () => this.#copyPlacement.update())
   }
 
-  /** `done` once both groups have a leader, or READY_MS later; never after `stop`. */
+  /** Calls `done` once both groups have a leader, or after READY_MS, but never after `stop`. */
   whenLed(done: () => void): void {
     const { mesh, site } = this.agreement
     this.#tasks.until(
@@ -134,7 +141,7 @@ export class Groups {
     }
   }
 
-  /** After a recovery: which generation of each log stands. */
+  /** Decides which generation of each log prevails after a recovery. */
   updateGenerations(): void {
     const { site } = this.agreement
     this.#rivals.lookAtMesh()
@@ -143,13 +150,16 @@ export class Groups {
     for (const copy of this.copies.all()) this.#rivals.look(copy, this.siteOf(copy.name) ?? '')
   }
 
-  /** The site whose group it is; undefined for the mesh's, and for one that is not known. */
+  /** Returns the site that a group belongs to, or undefined for the mesh's group and for an unknown group. */
   siteOf(group: string): string | undefined {
     const { mesh, siteGroup } = this.agreement
     return group === siteGroup ? this.#config.identity.site : siteOfGroup(mesh.state, group)
   }
 
-  /** Every peer is of the mesh's group, a site's peers are of that site's. */
+  /**
+   * Whether a peer belongs to a group. Every peer belongs to the mesh's group, and a site's peers belong to that site's
+   * group.
+   */
   #isOfGroup(group: string, peer: PeerId): boolean {
     const { mesh } = this.agreement
     if (group === mesh.name) return true
@@ -157,7 +167,7 @@ export class Groups {
     return site !== undefined && mesh.state.peers[peer]?.site === site
   }
 
-  /** A limited site votes on no log but its own. */
+  /** Whether a peer may not vote in the group. A peer of a limited site votes only in its own site's group. */
   #isOutsider(group: string, peer: PeerId): boolean {
     const { name, state } = this.agreement.mesh
     if (state.peers[peer] === undefined) return false
@@ -199,7 +209,8 @@ export class Groups {
       },
       knownOutside: (group) => {
         const { name, state } = this.agreement.mesh
-        // A host that sleeps would come back halted. In its site's group it is a learner, and so holds the level itself.
+        // The mesh's feature level waits for sleeping hosts, which would otherwise halt on waking. In its site's group
+        // such a host is a learner, and so holds the level back itself.
         const resting = group === name ? [...restingPeers(state.peers).values()] : []
         const ofSites = group === name ? this.#levelsOfSites() : []
         return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level), ...ofSites)
@@ -216,7 +227,10 @@ export class Groups {
     })
   }
 
-  /** With a fleet of hosts, the mesh's level waits for sites that are cut off: a peer that is halted could not read its next revision. */
+  /**
+   * Returns each site's feature level if the mesh has a fleet of hosts. The mesh's level then waits even for sites that
+   * are cut off, because a halted peer could not read its next revision.
+   */
   #levelsOfSites(): number[] {
     const { state } = this.agreement.mesh
     const fleet = hostFleetOf(state)
@@ -240,7 +254,7 @@ export class Groups {
     return new LogFollowers(this.#config.identity.mesh, [mesh, site], knowledge, this.#ports)
   }
 
-  /** Peers that may have a group's log, each with whether it is preferred. */
+  /** Returns the peers that may have a group's log, each with whether it is a preferred source. */
   #sourcesOf(group: string): (readonly [PeerId, boolean])[] {
     const { mesh } = this.agreement
     const { site } = this.#config.identity
@@ -249,8 +263,8 @@ export class Groups {
     const near = admittedOf(mesh.state.peers, copy ? (this.siteOf(group) ?? '') : site).map(
       ({ peer }) => peer,
     )
-    // Of a site that is lost, another holder of its log may have more than this peer. Of the thousands of peers of a mesh, only
-    // connected ones are asked, and none that pays for its bytes.
+    // If a site is lost, another holder of its log copy may have more entries than this peer. A mesh may have thousands
+    // of peers, so its log is also fetched from other peers only if they are connected and not metered.
     const sources = copy
       ? [...(copy.state.copies ?? []), ...members, ...near]
       : [
@@ -276,7 +290,7 @@ export class Groups {
     return this.copies.get(group) ?? (group === mesh.name ? mesh : site)
   }
 
-  /** Undefined for the mesh's group. */
+  /** Returns the state of a site's group, or undefined for the mesh's group. */
   #stateOf(group: string): SiteState | undefined {
     const { site } = this.agreement
     return (group === site.name ? site : this.copies.get(group))?.state

@@ -1,6 +1,6 @@
 /**
- * The VMs of this host: run as its site's group has agreed, moved from and to other hosts, and shown to a group that was
- * recovered without knowing of them.
+ * Sets up the components that manage this host's VMs. They run the VMs as the site's group has committed, move them
+ * from and to other hosts, and present them to a recovered group that lacks their records.
  */
 import { imagesOf } from '../../protocols/disk-state.ts'
 import type { Border } from '../api/signers/border.ts'
@@ -66,13 +66,16 @@ type Dependencies = {
   readonly bugs: Pick<Bugs, 'report'>
   readonly budgets: Pick<Budgets, 'spentOn'>
   readonly images: Pick<Images, 'downloads' | 'pull' | 'retention' | 'whenIndexed'>
-  /** Why the data folder may not be acted on; undefined when it may. */
+  /** The reason why this peer must not act on its data folder, or undefined if it may. */
   readonly mismatch: string | undefined
   readonly isReplaced: () => boolean
-  /** Made after the guests, whose state it publishes. */
+  /**
+   * Returns the observation part. It is a getter because that part is created after the guests, whose state it
+   * publishes.
+   */
   observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
   handOver(): Pick<HandOver, 'ready' | 'steer'>
-  /** A guest, or what is known of it, has changed. */
+  /** Called when a guest or its reported state has changed. */
   readonly changed: () => void
 }
 
@@ -92,7 +95,10 @@ export class Guests {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
-  /** Shared by moves and points. It is never stopped, so work on disks that has begun runs to its end. */
+  /**
+   * The runner that moves and recovery points share. It is never stopped, so work on disks that has begun runs to its
+   * end.
+   */
   readonly #runner: Runner
 
   constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
@@ -202,7 +208,10 @@ export class Guests {
     this.#userData = { self, agreement, clock, userData, vms }
   }
 
-  /** `done` once the guests that run already are found, or their search is overdue. */
+  /**
+   * Starts the components. Calls `done` once the guests that are already running are found, or the search has timed
+   * out.
+   */
   start(done: () => void): void {
     this.pairs.host.start()
     this.pairs.standby.start()
@@ -222,7 +231,7 @@ export class Guests {
     this.vms.stop()
   }
 
-  /** The images that the VMs of this host, their moves and its recovery points need. */
+  /** Returns the images that this host's VMs, moves and recovery points need. */
   references(): Reference[] {
     const { disks } = this.#ports.drivers
     return [
@@ -242,7 +251,8 @@ export class Guests {
         )
         return { kind: 'vm', name, images: [...images, ...disks.neededImages(vm)] }
       }),
-      // Only the disks know which images they are based on.
+      // Only the disks know which images they are based on, so a VM whose disks are missing needs an unknown set of
+      // images.
       ...this.vms
         .grants()
         .flatMap(({ name, vm }): Reference[] =>
@@ -261,7 +271,7 @@ export class Guests {
     ]
   }
 
-  /** The images of some VMs on this host: of their moves, disks, kept copies and points. */
+  /** Yields the images of the moves, disks, kept copies and recovery points of the selected VMs on this host. */
   *imagesOfVms(isWanted: (vm: VmId) => boolean): Generator<ImageId> {
     const { disks } = this.#ports.drivers
     for (const { images, vm } of this.moves.sent()) if (isWanted(vm)) yield* images
@@ -277,18 +287,21 @@ export class Guests {
       for (const { point } of this.points.holdings.of(vm)) yield* imagesIn(point)
   }
 
-  /** Images that the VM's disks, or its copy on this host, were made from and no longer need. A newer grant may name them again. */
+  /**
+   * Returns the images that the VM's disks, or its copy on this host, were made from and no longer need. A newer grant
+   * may name them again.
+   */
   outgrown(vm: VmId): readonly ImageId[] {
     const own = this.#ports.drivers.disks.outgrown?.(vm) ?? []
     return own.length > 0 && this.vms.hasGrantedDisks(vm) ? own : (this.pairs.copies.of(vm)?.outgrown ?? [])
   }
 
-  /** Called every few seconds. */
+  /** Moves user data out of the specs in the Raft logs into files on this host. Called every few seconds. */
   extractUserData(): void {
     extractUserData(this.#userData, this.#proposals)
   }
 
-  /** Agreed state, or a guest, has changed. */
+  /** Reconciles the guests after the committed state or a guest has changed. */
   update(): void {
     this.unconfirmedGrants.update()
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
@@ -365,7 +378,7 @@ export class Guests {
     }
   }
 
-  /** By which a peer whose data folder was replaced confirms the grants in it. */
+  /** Returns the evidence by which a peer whose data folder was replaced confirms the grants in that folder. */
   #evidence(): Evidence {
     const { agreement, changed } = this.#deps
     const { peer: self, site } = this.#identity
@@ -408,7 +421,10 @@ export class Guests {
     return Object.values(vms).filter(({ host }) => host === this.#identity.peer)
   }
 
-  /** Whether a VM that another one depends on is not seen running. One that is barred will not start, so nothing waits for it. */
+  /**
+   * Whether the named VM, on which another VM depends, is not seen running. A barred VM will not start, so nothing
+   * waits for it.
+   */
   #isUnmet(name: string): boolean {
     const vm = Object.values(this.#deps.agreement.site.state.vms).find((each) => each.name === name)
     if (vm === undefined || specOf(vm).barred !== undefined) return false
@@ -417,7 +433,10 @@ export class Guests {
     return sample?.vms.find(({ id }) => id === vm.id)?.state !== 'running'
   }
 
-  /** Two records end an older grant: a home in another site, and a deletion by another host of this one. */
+  /**
+   * Returns the epoch of a record that ends older grants of the VM: its home at another site, or its deletion by
+   * another host of this site.
+   */
   #endedUnder(vm: VmId): Epoch | undefined {
     const { mesh, site } = this.#deps.agreement
     const home = homeOf(mesh.state, vm)

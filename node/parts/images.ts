@@ -1,4 +1,7 @@
-/** Images on this peer: fetched from others, kept as long as something needs them, checked, and published. */
+/**
+ * Sets up the components that fetch images from other peers, keep them as long as something needs them, check them, and
+ * publish them.
+ */
 import { type Exempt, ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
 import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
 import { DISKS_HELD_ONCE, POINTS } from '../../protocols/features.ts'
@@ -34,9 +37,12 @@ type Dependencies = {
   readonly counts: Counters
   readonly budgets: Budgets
   readonly traffic: Pick<SiteTraffic, 'addOutside'>
-  /** The peers that can be asked, if necessary after a dial. */
+  /** Returns the peers that a request can reach, if necessary after a dial. */
   readonly reached: () => PeerId[]
-  /** Made after the images, which they fetch; their references keep an image here. */
+  /**
+   * Returns the guests part, whose references keep images here. It is a getter because that part fetches images, and so
+   * is created later.
+   */
   guests(): {
     readonly vms: Vms
     readonly moves: Moves
@@ -48,14 +54,14 @@ type Dependencies = {
 }
 
 /**
- * Half of a guest's memory is blocks of its disks, found by these lists: over a slow link sending them takes longer than this. The guest
- * runs meanwhile.
+ * The longest time that a move waits for block lists; the guest runs meanwhile. Half of a guest's memory is blocks of
+ * its disks, which the lists identify. Sending those blocks over a slow link would take longer than this wait.
  */
 const INDEXED_MS = 30_000
 
 export class Images {
   readonly blocks: Blocks | undefined
-  /** `done` when new images have their block lists, or that takes too long. */
+  /** Calls `done` when new images have their block lists, or after INDEXED_MS. */
   readonly whenIndexed: (done: () => void) => void
   readonly retention: Retention
   readonly publications: Publications
@@ -72,7 +78,8 @@ export class Images {
     const isMetered = (peer: PeerId): boolean =>
       !isNear(peer) && admittedById(agreement.mesh.state.peers).get(peer)?.metered === true
     const isSpent = (): boolean => budgets.spent() !== undefined
-    // Of this site every peer, of other sites those that are connected: a question is no reason to dial over a WAN.
+    // The neighbours are the peers of this site, and only the connected peers of other sites, because a query is no
+    // reason to dial over a WAN.
     const neighbours = (): Neighbour[] => {
       const connected = new Set(transport.connected())
       return Object.values(agreement.mesh.state.peers)
@@ -86,7 +93,7 @@ export class Images {
         )
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }
-    // Until then the peer may be rolled back to a version that cannot read shared manifests.
+    // Below the feature level POINTS, the peer may be rolled back to a release that cannot read shared manifests.
     ports.manifests.shareWhile(() => agreement.site.level >= POINTS)
     ports.chunks.linkWhile?.(() => agreement.site.level >= DISKS_HELD_ONCE)
     const exempt = (): Exempt => {
@@ -103,7 +110,7 @@ export class Images {
     }
     this.blocks = blocks
     this.whenIndexed = (done) => (blocks ? afterListing(blocks, ports.clock, done, INDEXED_MS) : done())
-    // Containers have the disks of QEMU, so one driver has all bases.
+    // Containers use the disks of the QEMU driver, so that one driver has all base files.
     const [bases] = ports.drivers.all.flatMap((driver) => driver.chunks ?? [])
     this.downloads = new Downloads(
       {

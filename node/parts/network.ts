@@ -1,4 +1,7 @@
-/** This peer among the peers of its mesh: which of them it knows, what they may ask and propose, and what it asks them. */
+/**
+ * Sets up this peer's dealings with the other peers of its mesh: which peers it knows, what they may request and
+ * propose, and its own requests to them.
+ */
 import type { Identity } from '../../storage/records.ts'
 import { handlers } from '../api/dispatch.ts'
 import { Guard } from '../api/permission-check.ts'
@@ -15,12 +18,12 @@ import { tryToCatchUp } from '../toolkit/logs.ts'
 import type { Context } from '../features/context.ts'
 
 type Dependencies = {
-  /** Made last; no operation is performed before. */
+  /** Returns the context of operations. The context is created last, and no operation runs before that. */
   readonly context: () => Context
-  /** Why the data folder may not be acted on; undefined when it may. */
+  /** The reason why this peer must not act on its data folder, or undefined if it may. */
   readonly mismatch: string | undefined
   readonly left: () => void
-  /** Made after the network, because groups talk through it. */
+  /** Returns the groups part. It is a getter because groups communicate through the network, and so are created later. */
   groups(): { readonly agreement: Agreement; siteOf(group: string): string | undefined }
 }
 
@@ -46,7 +49,8 @@ export class Network {
       site: agreement().site,
       siteOf: (group) => deps.groups().siteOf(group),
       tryToCatchUp: (group) => tryToCatchUp(deps.context(), group),
-      // Other sites go on asking for the points of a VM that has left.
+      // Other sites keep asking for the recovery points of a VM that has left, so its name may come from its newest
+      // point.
       vmName: (vm) =>
         agreement().site.state.vms[vm]?.name ?? deps.context().points.holdings.of(vm).at(-1)?.point.name,
       border: this.border,

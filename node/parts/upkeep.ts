@@ -1,8 +1,8 @@
 /**
- * Keeps a peer in step with agreed state, and with the time:
+ * Updates the parts of a peer when the committed state changes, and as time passes:
  *
- *   agreed state changed ─▶ once per turn: first what depends on the mesh's peers and tokens, then guests and generations
- *   every UPKEEP_MS      ─▶ what expires, differs by the hour, or has to be proposed until it is agreed; then the same
+ *   committed state changed ─▶ once per turn: first what depends on the mesh's peers and tokens, then guests and generations
+ *   every UPKEEP_MS         ─▶ expiries, limits by time of day, and proposals not yet committed; then the row above
  */
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../base/config/bandwidth-limits.ts'
@@ -33,7 +33,7 @@ type Parts = {
 
 const UPKEEP_MS = 2_000
 
-/** Commands after which other peers are admitted, or known by other names, sites or addresses. */
+/** The commands that change which peers are admitted, or their names, sites or addresses. */
 const CHANGES_PEERS: ReadonlySet<MeshCommand['kind']> = new Set([
   'found',
   'admit',
@@ -47,7 +47,7 @@ export class Upkeep {
   readonly #parts: Parts
   readonly #changes: Changes
   readonly #limits: Limiting
-  /** What of the mesh's state has changed since the last update; all of it at the start. */
+  /** The parts of the mesh's state that have changed since the last update. At the start, all count as changed. */
   readonly #changed = { peers: true, tokens: true }
   #isClockOff = false
   readonly #tasks: Tasks
@@ -69,7 +69,10 @@ export class Upkeep {
     this.#tasks.stop()
   }
 
-  /** A command of the mesh was applied; undefined: any number of them, by a snapshot. */
+  /**
+   * Notes that a command was applied to the mesh's state. `undefined` means a snapshot, which stands for any number of
+   * commands.
+   */
   meshChanged(command: MeshCommand | undefined): void {
     const { peer } = this.#config.identity
     if (command === undefined || CHANGES_PEERS.has(command.kind)) this.#changed.peers = true
@@ -77,7 +80,10 @@ export class Upkeep {
       this.#changed.tokens = true
   }
 
-  /** Agreed state has changed. Entries come in batches, so the update waits for the end of the turn. */
+  /**
+   * Schedules an update after the committed state has changed. Entries come in batches, so the update waits for the end
+   * of the event loop's turn.
+   */
   changed(): void {
     this.#tasks.soon('update', 0, () => {
       this.#followMesh()
@@ -121,7 +127,10 @@ export class Upkeep {
     if (tokens) this.#updateJoinListener()
   }
 
-  /** The join listener is open until the last token of this peer expires, for which there is no entry. */
+  /**
+   * Keeps the join listener open until this peer's last token expires. No log entry marks an expiry, so each tick calls
+   * this too.
+   */
   #updateJoinListener(): void {
     const { bugs, groups } = this.#parts
     updateJoinListener({ agreement: groups.agreement, bugs, config: this.#config, ports: this.#ports })

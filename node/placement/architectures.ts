@@ -1,5 +1,6 @@
 /**
- * Where a guest of QEMU may be emulated, which is many times slower. The first row that applies to a host of another architecture decides:
+ * Decides on which hosts a QEMU guest may be emulated, which is many times slower. The first row that applies to a host
+ * of another architecture decides:
  *
  *   the VM is there already, or its `require` names architectures or hosts      yes
  *   an x86-64 guest, and the operator has named the host                        yes
@@ -7,7 +8,7 @@
  *   an arm64 guest, and the host has KVM                                        no
  *   otherwise                                                                   yes
  *
- * The rows for x86-64 keep sites of arm64 hosts working that emulate such guests.
+ * The rows for x86-64 let a site of arm64 hosts keep emulating x86-64 guests.
  */
 import { archNamed } from '../vm/clauses.ts'
 import { archOf } from '../vm/hardware.ts'
@@ -32,7 +33,7 @@ export function whyNotEmulated(
   return hasNative && request.isHostNamed !== true ? why : undefined
 }
 
-/** Undefined unless a host of `arch` would emulate the guest, and no rule asks for that. */
+/** Returns a refusal if a host of `arch` would emulate the guest and no placement rule asks for that. */
 export function whyForeign(spec: Emulable, arch: string | undefined): string | undefined {
   if (arch === undefined || arch === archNamed(archOf(spec)) || driverOf(spec) !== QEMU) return undefined
   const { require } = rulesOf({ rules: spec.placement })
@@ -41,7 +42,11 @@ export function whyForeign(spec: Emulable, arch: string | undefined): string | u
     : `is ${arch}, and emulates an ${archOf(spec)} guest only with --require 'arch = ${arch}'`
 }
 
-/** @param hosts All of a site. One that has published nothing counts as x86-64. */
+/**
+ * Adds the set of the site's architectures to each host.
+ *
+ * @param hosts All hosts of a site. A host that has published nothing counts as x86-64.
+ */
 export function withSiteArchs(hosts: readonly Host[]): Host[] {
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none')
   const siteArchs = new Set(able.map(({ published }) => published?.abilities?.arch ?? 'x86_64'))

@@ -1,4 +1,7 @@
-/** Hard rules that VMs break where they are: after a new rule, a new label, a failover, or a move of half a group. */
+/**
+ * Finds the hard placement rules that VMs break on their present hosts. That happens after a new rule, a new label, a
+ * failover, or a move of half a group.
+ */
 import { spelled } from '../../protocols/phrases.ts'
 import { firstDefined } from '../base/collections.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
@@ -13,16 +16,19 @@ import { requestOf } from './hosts.ts'
 import { type Search, Work } from './planner/work.ts'
 import { groupAt, knownAt, rulesOf, whyUnmet } from './rules.ts'
 
-/** `why` begins with the name of the host. */
+/** A VM that breaks a rule. `why` begins with the name of its host. */
 export type Breach = { readonly name: string; readonly why: string }
 
-/** In the planner's evaluations: to parse one spec. */
+/** The cost of parsing one spec, in the planner's units of work. */
 const SPEC_WORK = 100
 
 export const hasRules = (vm: { readonly spec: string }): boolean =>
   'placement' in agreedSpec(vm) || Object.keys(agreedSpec(vm).labels).length > 0
 
-/** Without the VMs that are moving or that a plan is about to move, so a group is not reported between its moves. */
+/**
+ * Finds the VMs that break a hard rule. Skips VMs that are moving or that a plan is about to move, so that a group is
+ * not reported between its moves.
+ */
 export function* findingBreaches(vms: readonly SiteVm[], hosts: readonly Host[]): Search<Breach[]> {
   const byId = new Map(hosts.map((host) => [host.id, host]))
   const steps = Object.values(hosts[0]?.logs?.site.plans ?? {}).flatMap((plan) => plan.steps)
@@ -52,7 +58,10 @@ export function* findingBreaches(vms: readonly SiteVm[], hosts: readonly Host[])
   return breaches
 }
 
-/** Why no move could make a VM keep its rules, whatever room the hosts have. Only the names of other sites and their hosts are known. */
+/**
+ * Returns why no move could make a VM keep its rules, whatever capacity the hosts have. Of other sites and their hosts,
+ * only the names are known.
+ */
 export function whyHopeless(request: PlaceRequest, hosts: readonly Host[]): string | undefined {
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none')
   const [first] = able

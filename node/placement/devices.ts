@@ -1,4 +1,7 @@
-/** Whether a host can give a VM its devices: it has their names, no other VM holds them, and they are ready. */
+/**
+ * Checks whether a host can give a VM its devices: the host has devices of these names, no other VM holds them, and
+ * they are ready.
+ */
 import type { Words } from '../../protocols/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { firstDefined } from '../base/collections.ts'
@@ -8,7 +11,8 @@ import type { Host, PlaceRequest } from './request.ts'
 export function whyNoDevice({ id, logs, published, vms }: Host, request: PlaceRequest): Words | undefined {
   const own = logs?.site.vms[request.id ?? '']
   return firstDefined(request.devices ?? [], (device): Words | undefined => {
-    // A printer that is switched off does not prevent a change of its VM.
+    // A device that the VM already holds is not checked, so that a printer that is switched off does not block a change
+    // of its VM.
     if (own?.host === id && holds(own, device)) return undefined
     if (logs === undefined || !hasDevice(logs.site, id, device)) return { say: 'no-device', device }
     return whyHeld(device, vms) ?? whyUnready([device], published?.abilities)

@@ -1,9 +1,10 @@
 /**
- * The conditions that a host must meet to take a VM: one row each, checked in this order. They hold for `vm create`, `vm set`, every move,
- * also that of a drain, and the reservation at another site.
+ * The conditions that a host must meet to take a VM: one row each, checked in this order. They hold for `vm create`,
+ * `vm set`, every move, including the moves of a drain, and the reservation at another site.
  *
- * To add one, add a row; its refusal may be a plain sentence. Only the site's leader runs the rows, before it proposes, so a new one needs
- * no feature level. For two placements at the same moment the log checks capacity and ties again (state/capacity.ts, state/ties.ts).
+ * To add a condition, add a row; its refusal may be a plain sentence. Only the site's leader runs the rows, before it
+ * proposes, so a new row needs no feature level. For two placements at the same moment the log checks capacity and ties
+ * again (state/capacity.ts, state/ties.ts).
  */
 import type { Words } from '../../protocols/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
@@ -19,9 +20,9 @@ import { LACKS_FOLDER } from '../vm/disks-folder.ts'
 
 type Filter = {
   readonly name: string
-  /** The planner checks this by itself, because its steps change it. */
+  /** Set if the planner checks this condition itself, because the steps of a plan change the result. */
   readonly isPlanned?: true
-  /** Why it refuses the host. */
+  /** Returns why the filter refuses the host, or undefined if the host passes. */
   readonly refuse: (host: Host, request: PlaceRequest) => Words | undefined
 }
 
@@ -64,7 +65,7 @@ export const FILTERS: readonly Filter[] = [
   },
   {
     name: 'hardware',
-    // A failover may use such a host as its last resort, because the VM would otherwise stay down.
+    // A failover may use a host with a critical check as its last resort, because the VM would otherwise stay down.
     refuse: ({ id, logs, published }, request) =>
       published?.criticalCheck === undefined ||
       request.isLastResort === true ||

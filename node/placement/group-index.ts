@@ -1,4 +1,4 @@
-/** Finds the members of a group without reading the specs of all VMs of a site each time. */
+/** Finds the members of a placement group without reading the specs of all VMs of a site each time. */
 import type { SiteState, SiteVm } from '../state/site.ts'
 import { tiesOf } from '../state/ties.ts'
 import type { Tie } from '../vm/placement-rules.ts'
@@ -7,7 +7,10 @@ type Index = ReadonlyMap<string, SiteVm[]>
 
 const made = new WeakMap<SiteState['vms'], { all: SiteVm[]; specs: string[]; index: Index }>()
 
-/** The log changes its dictionary and its records in place, so they are compared with those of the last index. */
+/**
+ * Returns the site's VMs by placement group, from a cache. The state machine changes its records in place, so the cache
+ * is validated by comparing each record and spec.
+ */
 export function vmsByGroup({ vms }: SiteState): Index {
   const [all, last] = [Object.values(vms), made.get(vms)]
   if (
@@ -20,7 +23,10 @@ export function vmsByGroup({ vms }: SiteState): Index {
   return index
 }
 
-/** At least the VMs that stay `together` with a VM of these ties, also by way of each other, and all that share a group with one of them. */
+/**
+ * Returns at least the VMs that `together` binds to a VM with these ties, directly or transitively, and all VMs that
+ * share a group with any of them.
+ */
 export function vmsAround(site: SiteState, ties: readonly Tie[]): SiteVm[] {
   const [index, bonds, groups] = [vmsByGroup(site), new Set<string>(), new Set<string>()]
   const add = ({ group, kind }: Tie): void => {
@@ -32,7 +38,7 @@ export function vmsAround(site: SiteState, ties: readonly Tie[]): SiteVm[] {
   return [...new Set([...groups].flatMap((group) => index.get(group) ?? []))]
 }
 
-/** By the `group` of their ties, whatever the kind and the `by`. */
+/** Groups VMs by the `group` of their ties, regardless of the tie's `kind` and `by`. */
 export function byGroup<Vm extends { readonly spec: string }>(vms: readonly Vm[]): Map<string, Vm[]> {
   const groups = new Map<string, Vm[]>()
   for (const vm of vms)

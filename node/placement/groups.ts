@@ -1,4 +1,7 @@
-/** Places a VM for which more counts than its own rules: the members of its group that follow it, hosts that hold its data, a failover. */
+/**
+ * Places a VM when more counts than its own rules: its followers (the members of its group that move after it), the
+ * hosts that hold its data, or a failover.
+ */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import { tiesOf } from '../state/ties.ts'
@@ -15,23 +18,26 @@ import { whyPortTaken } from './taken-ports.ts'
 export type Follower = Omit<Supposed, 'host'>
 
 export type Circumstances = Terms & {
-  /** The hosts that it may get; all when absent. Its followers may get any. */
+  /** Selects the hosts that the VM may get; all hosts if absent. Its followers may get any host. */
   readonly allows?: (host: PeerId) => boolean
-  /** It goes to another host only if none of these takes it. */
+  /** The hosts to try first. The VM goes to another host only if none of these accepts it. */
   readonly preferred?: readonly PeerId[]
-  /** They come after it, so its place needs room for them. */
+  /** The VMs that will move after this VM, so its destination needs capacity for them too. */
   readonly followers?: readonly Follower[]
-  /** Rather than stay down it goes without room for its followers, and then breaks the rules that allow that. */
+  /**
+   * Whether this is a failover. Rather than stay down, the VM is then placed without capacity for its followers, and if
+   * necessary breaks the rules that a failover may break.
+   */
   readonly isFailover?: boolean
 }
 
-/** Placements of followers for one answer. Each reads all VMs of the site. */
+/** The most trial placements of followers for one answer. Each trial reads all VMs of the site. */
 const TRIALS_MAX = 64
 
 export const placeMember = (request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement =>
   finish(placingMember(request, hosts, given))
 
-/** With a pause before each placement. */
+/** Does the same as `placeMember`, but yields before each placement so that other work can run. */
 export function* placingMember(
   request: PlaceRequest,
   hosts: readonly Host[],
@@ -75,7 +81,7 @@ export function* placingMember(
   return alone.ok ? alone : yield* attempt({ ...asked, isLastResort: true }, [])
 }
 
-/** For followers that need the same host. */
+/** Returns why the host cannot also take the followers that must share a host with `first`. */
 function whyNotBeside(
   first: PlaceRequest,
   followers: readonly PlaceRequest[],
@@ -117,7 +123,7 @@ function* whyNotAll(
   return undefined
 }
 
-/** Those of `others` that a hard `together` binds to the VM, also by way of each other. */
+/** Returns the VMs among `others` that a hard `together` rule binds to the VM, directly or transitively. */
 export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>(
   vm: { readonly id: VmId; readonly spec: string },
   others: readonly Vm[],
@@ -140,6 +146,9 @@ export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>
   return [...bound]
 }
 
-/** The VMs of a site that have rules by site. When it is lost, they follow the first one that comes back. */
+/**
+ * Returns the VMs of a site that have ties by site. When the site is lost, they follow the first of them that is
+ * brought back.
+ */
 export const tiedAt = (mesh: MeshState, site: string): VmId[] =>
   Object.keys(mesh.tied ?? {}).filter((id) => homeOf(mesh, id).site === site)

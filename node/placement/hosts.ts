@@ -1,4 +1,7 @@
-/** Makes the input of placement from a site's state. Every way to place a VM uses these, so a filter sees the same in each. */
+/**
+ * Makes the input of placement from a site's state. Every code path that places a VM uses these functions, so a filter
+ * always sees the same input.
+ */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { demandOf, hostLoads } from '../state/capacity.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
@@ -13,7 +16,12 @@ export const logsOf = ({
   site: site.state,
 })
 
-/** @param vm The VM to place, if it exists. It is in no host's `vms`, and a reservation for an older move takes no room. */
+/**
+ * Returns the site's hosts as placement sees them.
+ *
+ * @param vm The VM to place, if it exists. It is in no host's `vms`, and its reservation for an older move takes no
+ * capacity.
+ */
 export function hostsOf({ mesh, site }: Logs, vm: VmId = ''): Host[] {
   const { [vm]: _, ...reservations } = site.reservations
   const state = { ...site, reservations }
@@ -29,14 +37,14 @@ export function hostsOf({ mesh, site }: Logs, vm: VmId = ''): Host[] {
   }))
 }
 
-/** The same hosts in another state of their site. */
+/** Recomputes the hosts for another state of their site, keeping their availability. */
 function within(hosts: readonly Host[], site: SiteState, vm: VmId): Host[] {
   const mesh = hosts[0]?.logs?.mesh
   const then = new Map(mesh && hostsOf({ mesh, site }, vm).map((host) => [host.id, host]))
   return hosts.map((host) => ({ ...host, ...then.get(host.id), available: host.available, why: host.why }))
 }
 
-/** `bytes`: as for `requestOf`. */
+/** A VM that is assumed to be on `host`. `bytes` is the size of all its disks, as for `requestOf`. */
 export type Supposed = {
   readonly id: VmId
   readonly name: string
@@ -45,7 +53,10 @@ export type Supposed = {
   readonly bytes?: number
 }
 
-/** The same hosts if these VMs were there, and `absent` nowhere. */
+/**
+ * Returns the hosts as they would be if the VMs in `placed` were on their given hosts, and the VM `absent` were on
+ * none.
+ */
 export function supposing(hosts: readonly Host[], placed: readonly Supposed[], absent: VmId): Host[] {
   const site = hosts[0]?.logs?.site
   if (site === undefined) return [...hosts]
@@ -69,7 +80,10 @@ export function supposing(hosts: readonly Host[], placed: readonly Supposed[], a
   return within(hosts, { ...site, vms, reservations }, absent)
 }
 
-/** The site's VMs, and once more those that are on their way to one of its hosts. */
+/**
+ * Returns the site's VMs with their hosts. A VM that is moving to a host of the site gets an entry for that destination
+ * too.
+ */
 export function placedVms({ reservations, vms }: SiteState): PlacedVm[] {
   const all = Object.values(vms)
   return [
@@ -81,7 +95,7 @@ export function placedVms({ reservations, vms }: SiteState): PlacedVm[] {
   ]
 }
 
-/** `bytes`: the size of all disks, of a VM whose `disks` are not known here. */
+/** Makes the placement request for a VM. `bytes` is the size of all disks, for a VM whose `disks` are not known here. */
 export function requestOf(vm: {
   id?: VmId
   name: string

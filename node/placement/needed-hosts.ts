@@ -1,36 +1,39 @@
 /**
- * When a site cannot do without a host. Pure.
+ * Decides when a site cannot do without a host. The functions are pure.
  *
- * Invariant: what refuses a sleep is what wakes a host, so no host goes to sleep only to be woken at once.
+ * Invariant: the same condition refuses a sleep and wakes a host, so no host goes to sleep only to be woken at once.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 
 export type SitePeer = {
   readonly id: PeerId
   readonly name: string
-  /** `lost`: silent for longer than a restart takes. A host that is being woken is `up`. */
+  /** The peer's state. `lost` means silent for longer than a restart takes. A host that is being woken is `up`. */
   readonly state: 'up' | 'drained' | 'lost' | 'resting'
   readonly isWitness: boolean
-  /** In the site's group. */
+  /** Whether the peer is a voter in the site's group. */
   readonly votes: boolean
 }
 
 export type Needs = {
   readonly peers: readonly SitePeer[]
   readonly hasRemoteWitness: boolean
-  /** The name of a VM that fails over by itself, and of one with a synchronous copy. */
+  /** The name of any VM with automatic failover. `synchronous` likewise names any VM with a synchronous copy. */
   readonly automatic: string | undefined
   readonly synchronous: string | undefined
 }
 
-/** Hosts that have to stay awake, without witnesses. */
+/** Returns the number of hosts that must stay awake, not counting witnesses. */
 export function awakeMin({ automatic, hasRemoteWitness, peers, synchronous }: Needs): number {
   const hasWitness = hasRemoteWitness || peers.some(({ isWitness, state }) => isWitness && state === 'up')
   if (automatic !== undefined) return hasWitness ? 2 : 3
   return synchronous === undefined ? 1 : 2
 }
 
-/** Why the site needs one more peer than those that are up, leaving out `without`. */
+/**
+ * Returns why the site needs one more peer than are up, or undefined if it has enough. The peer `without` is not
+ * counted.
+ */
 export function whyShort(needs: Needs, without?: PeerId): string | undefined {
   const { automatic, synchronous } = needs
   const peers = needs.peers.filter(({ id }) => id !== without)

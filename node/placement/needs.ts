@@ -29,7 +29,10 @@ const runtimeNeeded: Need = (spec, { arch, runtimes = [] }) => {
   return sharesKernel(spec) && arch !== wanted ? `is ${arch}, and the container is for ${wanted}` : undefined
 }
 
-/** What hosts publish as `hardware`: which guests of QEMU need it, and its package. */
+/**
+ * One row for each name that hosts publish in `hardware`: which QEMU guests need the item, its description, and its
+ * Debian package.
+ */
 const HARDWARE: readonly (readonly [
   name: string,
   isNeeded: (spec: VmSpec) => boolean,
@@ -75,7 +78,7 @@ const NEEDS: readonly Need[] = [
       ? { say: 'no-cpu-level', level: cpuModel, best: cpuLevels.at(-1) ?? 'kvm64' }
       : undefined,
   ({ nics }, { bridges, vlans }) => {
-    // A host with more bridges names only some of them.
+    // A host with more than HOST_BRIDGES_MAX bridges publishes only some of them, so a missing name proves nothing.
     if (bridges.length >= HOST_BRIDGES_MAX) return undefined
     for (const { bridge, vlan } of nics) {
       if (bridge === undefined) continue
@@ -113,7 +116,7 @@ export function whyNoMember({ id, logs }: Host, { spec }: PlaceRequest): string 
   })
 }
 
-/** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */
+/** Returns the parts of a spec that `NEEDS` reads. VMs for which these are equal are compared with the hosts only once. */
 export const needsOf = ({
   arch,
   cpuModel,
@@ -134,14 +137,15 @@ export const needsOf = ({
   nics.map(({ bridge, network, vlan }) => [bridge, vlan, network]),
 ]
 
-/** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
+/** Matches the spec keys that a site accepts only once all of its hosts know them (node/vm/spec-levels.ts). */
 const GATED =
   /^(protect|health|watchdog|placement|project|devices|pool|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
 
 /**
- * Why a host cannot run the VM; undefined when it can.
+ * Returns why a host cannot run the VM, or undefined if it can.
  *
- * @param has Undefined for a host that has not published it: an older version, which takes what that version knows.
+ * @param has The host's abilities. A host that has published none is of an older release, and accepts only the keys
+ * which that release knows.
  */
 export function whyUnable(spec: string, has: Abilities | undefined, mesh?: MeshState): Words | undefined {
   if (has === undefined) {
@@ -152,7 +156,7 @@ export function whyUnable(spec: string, has: Abilities | undefined, mesh?: MeshS
   return firstDefined(NEEDS, (need) => need(parsed, has, mesh))
 }
 
-/** The same on the host itself, which knows its own version. */
+/** Does the check of `whyUnable` on the host itself, which can also tell which spec keys its release does not support. */
 export function whyUnableHere(spec: string, has: Abilities | undefined, mesh: MeshState): Words | undefined {
   if (has === undefined) return undefined
   const [key] = unsupportedIn({ spec })

@@ -1,6 +1,6 @@
 /**
- * Chooses the layout and the CPU model of a new VM whose spec names none: the newest that all hosts of its site have, so that it can
- * move to any of them. The choice is written into the spec, and stays when hosts come and go.
+ * Chooses the layout and the CPU model of a new VM whose spec names none: the newest that all hosts of its site have,
+ * so that the VM can move to any of them. The choice is written into the spec, and stays when hosts come and go.
  */
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../vm/cpu-levels.ts'
@@ -21,11 +21,11 @@ export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[
   const cpuModel =
     spec.cpuModel ??
     (spec.arch === 'arm64' && driverOf(spec) === QEMU ? 'host' : hasLevel ? DEFAULT_LEVEL : BASE_MODEL)
-  // Layout 1 is stored as no key, which older versions can read.
+  // Layout 1 is stored by omitting the key, so that older releases can read the spec.
   return layout === 1 ? { ...spec, cpuModel } : { ...spec, cpuModel, machine: layout }
 }
 
-/** A host without a hypervisor takes no VM, whatever its CPU. */
+/** Whether the host counts for the choice. A host without a hypervisor takes no VM, so its CPU does not matter. */
 const hasSay = ({ capacity }: Host): boolean => capacity.driver !== 'none'
 
 function layoutNeededBy(spec: NewSpec): Layout {
@@ -34,7 +34,10 @@ function layoutNeededBy(spec: NewSpec): Layout {
   return (boot ?? keyOfLayoutTwo(spec)) !== undefined || disks.some(({ media }) => media === 'cdrom') ? 2 : 1
 }
 
-/** Layouts after the first need a host with a CPU of the level x86-64-v2. */
+/**
+ * Returns the newest machine layout that all hosts have. Layouts after the first need a host with a CPU of the level
+ * x86-64-v2.
+ */
 function commonLayout(all: readonly (Abilities | undefined)[], latest: Layout): Layout {
   if (!all.some((has) => has?.v2 === true)) return 1
   const isCommon = (layout: Layout): boolean => all.every((has) => has?.machines.includes(layout))

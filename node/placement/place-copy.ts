@@ -1,4 +1,7 @@
-/** Chooses the standby of a VM: a host that the rule names before another one, and one that can run the VM before one that can only store it. */
+/**
+ * Chooses the standby of a VM. It prefers a host that the VM's rule names, and then a host that can run the VM over a
+ * host that can only store it.
+ */
 import { spelled } from '../../protocols/phrases.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { standbyOf } from '../state/pair-status.ts'
@@ -18,7 +21,7 @@ export function placeCopy(
 ): { host: PeerId } | { why: string } {
   const { hosts, request: whole } = afterLoss(vm, all)
   const stored = { ...whole, cpus: 0, memoryMiB: 0, isLastResort: true }
-  // A copy runs no guest, so it breaks no rule, and needs no device.
+  // The requests go from strict to lenient. The last has no rules and no devices, because a copy runs no guest.
   const requests = [
     whole,
     { ...whole, isLastResort: true },
@@ -44,7 +47,7 @@ export function placeCopy(
   return { why: why === '' ? 'its site has no other host' : `no host can hold its copy: ${why}` }
 }
 
-/** The rule that the standby would break if it took the VM over. */
+/** Returns the placement rule that the VM would break if the standby took it over. */
 export function whyNoTakeover(vm: SiteVm, standby: Host): string | undefined {
   const { hosts, request } = afterLoss(vm, [standby])
   const [host = standby] = hosts
@@ -55,8 +58,9 @@ export function whyNoTakeover(vm: SiteVm, standby: Host): string | undefined {
 }
 
 /**
- * The site once the VM's host is lost. Of the VMs there, those with a lower id are at their standbys, and the others follow: if each
- * went by all the others, two would change their standbys for ever.
+ * Returns the hosts and the request as they would be after the loss of the VM's host. That host's tied VMs with a lower
+ * id are assumed to be on their standbys, and the rest to follow. If each VM depended on all the others, two VMs could
+ * change their standbys endlessly.
  */
 function afterLoss(vm: SiteVm, hosts: readonly Host[]): { hosts: readonly Host[]; request: PlaceRequest } {
   if (tiesOf(vm).length === 0) return { hosts, request: requestOf(vm) }
@@ -70,7 +74,8 @@ function afterLoss(vm: SiteVm, hosts: readonly Host[]): { hosts: readonly Host[]
   const following = [...lost, ...boundTo(vm, all, ({ by }) => by === 'host')]
     .map(({ id }) => id)
     .filter((id) => !taken.some((each) => each.id === id))
-  // Only their places count: one that is taken over by hand keeps no memory free.
+  // Only the locations of these VMs count, not their sizes, because a VM with manual failover reserves no memory on its
+  // standby.
   const logs = supposing(hosts, taken, vm.id)[0]?.logs
   return {
     hosts: hosts.map((host) => ({ ...host, ...(logs && { logs }) })),

@@ -1,6 +1,7 @@
 /**
- * Chooses the host of a site that takes one VM: of the hosts that pass every filter (filters.ts), the one to which the planner gives the
- * best score, then the lowest id. Without rules, load or a policy that is the one with the smallest share of memory committed.
+ * Chooses the host of a site for one VM. Among the hosts that pass every filter (filters.ts), the host with the
+ * planner's best score wins, then the lowest id. Without rules, load or a policy, that is the host with the smallest
+ * share of its memory committed.
  *
  * Invariant (test/node/placement): the chosen host stays within its capacity.
  */
@@ -22,14 +23,14 @@ import { newcomer, plannedTies, snapshotHost } from './snapshots.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
 
-/** `considered` and `reasons` list every host once, in the order of their ids. */
+/** The result of a placement. `considered` and `reasons` list every host once, in the order of the hosts' ids. */
 export type Placement =
   | { readonly ok: true; readonly host: PeerId; readonly score: number; readonly considered: Reason[] }
   | { readonly ok: false; readonly reasons: Reason[] }
 
-/** What a caller may know besides the hosts. */
+/** The caller's additional scores and vetoes for a placement. */
 export type Terms = {
-  /** By host, in addition to the VM's rules. */
+  /** A score for each host, which is added to the score from the VM's rules. */
   readonly scores?: ReadonlyMap<PeerId, number>
   readonly vetoes?: ReadonlyMap<PeerId, Words>
 }
@@ -47,7 +48,7 @@ export function place(request: PlaceRequest, hosts: readonly Host[], terms: Term
   return { ok: true, host: best.host, score: best.score, considered: reasons }
 }
 
-/** In the order of the hosts' ids. */
+/** Returns a score or a refusal for each host, in the order of the hosts' ids. */
 export function verdictsOn(
   request: PlaceRequest,
   hosts: readonly Host[],
@@ -55,7 +56,8 @@ export function verdictsOn(
 ): { host: Host; verdict: Verdict }[] {
   const vm = newcomer(request, hosts)
   const snapshot = outline(request, hosts)
-  // The filters have decided where the VM may part from its group, or break a rule in a failover.
+  // The filters decide where the VM may part from its group, or break a rule in a failover, so the planner does not get
+  // those hard ties.
   const ties = rulesOf(request).ties.filter((tie) => {
     if (tie.kind === 'apart' && request.isLastResort !== true) return true
     return (
@@ -78,7 +80,10 @@ export function verdictsOn(
     })
 }
 
-/** As much of the site as one placement needs: what each host has committed, and where the members of groups are. */
+/**
+ * Returns a snapshot with as much of the site as one placement needs: each host's committed resources, and the hosts of
+ * the members of the VM's groups.
+ */
 function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
   const [first] = hosts
   if (first?.logs === undefined || rulesOf(request).ties.length === 0)
@@ -88,7 +93,7 @@ function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
     rulesOf(request).ties.flatMap((tie) => groupAt(first, request, tie).others.map(({ id }) => id)),
   )
   const { reservations, vms: records } = logs.site
-  // Of the other hosts only the labels count.
+  // The site's hosts that are not candidates are added only for their labels.
   const all = new Map(
     [...hostsOf({ ...logs, site: { ...logs.site, vms: {} } }), ...hosts].map((host) => [host.id, host]),
   )
@@ -103,8 +108,9 @@ function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
 }
 
 /**
- * Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. A new rule
- * may be broken until the VM has moved (breaches.ts).
+ * Returns why a VM cannot stay on its host with a changed spec. Capacity is left to the state machine, which checks it
+ * in order with its other checks. Rules are not checked, because a new rule may be broken until the VM has moved
+ * (breaches.ts).
  */
 export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
   firstDefined(FILTERS, ({ name, refuse }) =>

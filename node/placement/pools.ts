@@ -1,6 +1,7 @@
 /**
- * Whether the pool of a VM has room on a host. The log knows only the sum of a host's pools and its data folder (state/capacity.ts), and
- * the host publishes the parts. A VM that comes to a host without its pool goes into the data folder, so no name keeps it from running.
+ * Checks whether a VM's pool has enough space on a host. The log knows only the sum of a host's pools and its data
+ * folder (state/capacity.ts), and the host publishes the parts. A VM that moves to a host without its pool goes into
+ * the data folder, so a missing pool never keeps it from running.
  */
 import { spelled, type Words } from '../../protocols/phrases.ts'
 import { CAPACITY, demandOf } from '../state/capacity.ts'
@@ -13,7 +14,7 @@ export function whyNoPool(host: Host, request: PlaceRequest): Words | undefined 
   if (published === undefined || request.spec === undefined) return undefined
   const { pools = [], sharedPools = [] } = published.abilities ?? {}
   const all = [...pools, ...sharedPools]
-  /** The pool whose capacity a VM with this pool takes; undefined for the data folder. */
+  /** Returns the pool whose capacity a VM in the named pool uses, or undefined for the data folder. */
   const roomOf = (named: string | undefined): (typeof pools)[number] | undefined => {
     const counted = sharedPools.find(({ name }) => name === named)?.with ?? named
     return pools.find(({ name }) => name === counted)

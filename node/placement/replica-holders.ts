@@ -1,4 +1,7 @@
-/** A VM that runs on the peer which its rule names for its replicas has none. Placement keeps it away while another host can take it. */
+/**
+ * Keeps a VM away from the peer that holds its replicas, as long as another host can take it. A VM that runs on that
+ * peer has no replica.
+ */
 import { siteNamed } from '../state/mesh.ts'
 import { derived } from '../state/mesh-index.ts'
 import { isSynchronous } from '../vm/protection.ts'
@@ -6,12 +9,15 @@ import type { Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Host, Logs } from './request.ts'
 
-/** Ten times the difference between an empty and a full host. */
+/** The penalty for the host that holds a VM's replicas: ten times the difference between an empty and a full host. */
 export const HOLDER_POINTS = -1_000
 
 const ruleOfSite = derived(({ site }: Logs) => JSON.parse(site.protect ?? '{}') as Protection)
 
-/** With `rpo: 0` the named host is the standby, and a move there only swaps the roles. */
+/**
+ * Whether the VM's protection rule names the host for its replicas. This is false with `rpo: 0`, where the named host
+ * is the standby, and a move there only swaps the roles.
+ */
 export function holdsReplicas({ id, logs, name }: Host, spec: string | undefined): boolean {
   if (logs === undefined || spec === undefined) return false
   const rule = (spec.includes('"protect"') ? specOf({ spec }).protect : undefined) ?? ruleOfSite(logs)

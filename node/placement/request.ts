@@ -1,4 +1,4 @@
-/** What placement compares: a VM's request, and a host. hosts.ts makes both. */
+/** The two inputs of placement: a VM's request, and a host. hosts.ts makes both. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import type { VmRecord } from '../../protocols/vm-record.ts'
@@ -10,20 +10,23 @@ import type { Rules } from '../vm/placement-rules.ts'
 export type PlaceRequest = Demand & {
   /** The VM's name, for messages. */
   readonly vm: string
-  /** Its spec as stored. */
+  /** The VM's spec as it is stored. */
   readonly spec?: string
   readonly id?: VmId | undefined
   readonly devices?: readonly string[] | undefined
   readonly rules?: Rules | undefined
-  /** VMs that it need not stay `together` with, because they come after it. */
+  /** The VMs that will move after this VM, so that its `together` rules ignore where they are. */
   readonly following?: readonly VmId[]
-  /** Its source has checked `together` by site, because only that knows which members follow. */
+  /**
+   * Whether the request is for a move. The source has then checked `together` by site, because only the source knows
+   * which members follow.
+   */
   readonly isMove?: boolean
-  /** It is made by `vm create`, and comes from no other host and no point. */
+  /** Whether `vm create` makes the VM, so that it comes neither from another host nor from a recovery point. */
   readonly isNew?: boolean
-  /** The command has named the host. */
+  /** Whether the operator's command has named the host. */
   readonly isHostNamed?: boolean
-  /** A failover has found no host that keeps every rule. */
+  /** Set when a failover has found no host that keeps every rule. */
   readonly isLastResort?: boolean
 }
 
@@ -32,21 +35,27 @@ export type Logs = { readonly site: SiteState; readonly mesh: MeshState }
 export type PlacedVm = VmRecord & { readonly id: VmId; readonly host: PeerId }
 
 export type Host = HostLoad & {
-  /** The other VMs that are on it or on their way to it. `specOf` reads a spec. */
+  /** The other VMs that are on the host or moving to it. `specOf` reads their specs. */
   readonly vms: readonly PlacedVm[]
-  /** What it has published. Absent where it is not compared: at a reservation, whose move was checked before. */
+  /**
+   * The facts that the host has published. They are absent for a reservation, whose move was checked against them
+   * earlier.
+   */
   readonly published?: {
     readonly abilities: Abilities | undefined
     readonly isDiskFull?: boolean
     readonly lacksFolder?: boolean
-    /** The name of one of its `hostChecks`. */
+    /** The name of one of the host's `hostChecks` that is critical. */
     readonly criticalCheck?: string | undefined
-    /** Of all hosts of its site, as `uname -m` prints them. */
+    /** The architectures of all hosts of the site, as `uname -m` prints them. */
     readonly siteArchs?: ReadonlySet<string>
-    /** To a site, by its name. */
+    /** Returns the host's round-trip time to the site with this name. */
     readonly rttMs?: (site: string) => number | undefined
   }
-  /** What it was made from, for rules about its site and about VMs on other hosts. The hosts of one placement share the object. */
+  /**
+   * The Raft states that the host was made from, for rules about its site and about VMs on other hosts. The hosts of
+   * one placement share this object.
+   */
   readonly logs?: Logs
   /** False while the host drains or cannot be reached; `why` tells which. */
   readonly available: boolean

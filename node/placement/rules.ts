@@ -21,9 +21,9 @@ import { HOLDER_POINTS, holdsReplicas } from './replica-holders.ts'
 
 type Row = {
   readonly valueOf: (host: Host, name: string) => string | undefined
-  /** What the host has, for a refusal. */
+  /** Describes the host's value, for the text of a refusal. */
   readonly say: (value: string | undefined, name: string) => string
-  /** For what no log has: whether the caller has looked it up. If not, it is not compared. */
+  /** For a value that is in no Raft log, tells whether the caller has looked it up. If not, the clause is not checked. */
   readonly isPublished?: (host: Host) => boolean
 }
 
@@ -84,7 +84,10 @@ export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefi
   })
 }
 
-/** For the host on which a VM is: what is unknown for the moment breaks no rule. */
+/**
+ * Returns the clauses that can be checked on a VM's present host. A value that is unknown for the moment breaks no
+ * rule.
+ */
 export const knownAt = (host: Host, clauses: readonly Clause[]): Clause[] =>
   clauses.filter((clause) => !SUBJECTS[clause.kind].isPublished || valueAt(host, clause) !== undefined)
 
@@ -95,14 +98,20 @@ const ofSite = derived(({ site }: Logs) => ({
 }))
 const NO_VMS: SiteVm[] = []
 
-/** A site may have thousands of groups, so only those that are asked for are worked out. */
+/**
+ * Returns the placement groups that a tie refers to. A site may have thousands of groups, so they are computed on
+ * demand.
+ */
 function groupsWith(logs: Logs, tie: Tie): Groups {
   if (isBySite(tie)) return ofMesh(logs)
   const { groupsOf, records } = ofSite(logs)
   return groupsOf(records.get(tie.group) ?? NO_VMS)
 }
 
-/** The other members of a tie's group, and the place that the host is for it. */
+/**
+ * Returns the other members of a tie's group, and the host's `place` for that tie: the host itself, its label value, or
+ * its site.
+ */
 export function groupAt(
   host: Host,
   { id }: Pick<PlaceRequest, 'id'>,
@@ -116,7 +125,7 @@ export function groupAt(
 
 export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
   const { following = [], id = '', isLastResort, isMove } = request
-  // No host of its own site is better or worse for a rule by site.
+  // For a VM that is already in this site, a rule by site rates all hosts alike, so it is skipped.
   const isHome = host.logs?.site.vms[id] !== undefined
   return firstDefined(rulesOf(request).ties, (tie) => {
     if (isBySite(tie) && (isHome || (isMove && tie.kind === 'together'))) return undefined
@@ -133,7 +142,10 @@ export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
 
 export type Points = { readonly rule: string; readonly points: number }
 
-/** Of `prefer`, of soft rules by site, and of replicas. The planner scores those by host and by label. */
+/**
+ * Returns a host's points from `prefer`, from soft ties by site, and for holding the VM's replicas. The planner scores
+ * the ties by host and by label.
+ */
 export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules' | 'spec'>): Points[] {
   const { prefer, ties } = rulesOf(request)
   const met = prefer.filter(({ clause }) => isMet(clause, valueAt(host, clause)))

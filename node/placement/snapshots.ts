@@ -18,12 +18,15 @@ import { isOfProgram } from '../vm/runtimes.ts'
 import { holdsReplicas } from './replica-holders.ts'
 import { foldersOf } from '../vm/container-folders.ts'
 
-/** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
+/**
+ * The number of VMs that are translated between two yields. They take a few ms with 256 hosts, if each VM has different
+ * rules.
+ */
 const VMS_AT_ONCE = 8
 
 const sizeOf = ({ cpus, diskBytes, memoryMiB }: Size): Size => ({ cpus, memoryMiB, diskBytes })
 
-/** All that it has committed counts as held. */
+/** Translates a host for the planner. All its committed resources count as `held`. */
 export const snapshotHost = ({ available, capacity, committed, id, name, why }: Host): SnapshotHost => ({
   id,
   name,
@@ -33,7 +36,7 @@ export const snapshotHost = ({ available, capacity, committed, id, name, why }: 
   labels: capacity.labels,
 })
 
-/** Without those by site, which no step inside a site changes. */
+/** Translates ties for the planner. Ties by site are left out, because no step inside a site affects them. */
 export const plannedTies = (ties: readonly WrittenTie[]): Tie[] =>
   ties
     .filter((tie) => !isBySite(tie))
@@ -46,7 +49,7 @@ export const plannedTies = (ties: readonly WrittenTie[]): Tie[] =>
       ...(exceptFailover === true && { yieldsToFailover: true }),
     }))
 
-/** A VM that needs a host. */
+/** Translates a request into a VM of the planner that needs a host. */
 export function newcomer(request: PlaceRequest, hosts: readonly Host[]): SnapshotVm {
   const filters = FILTERS.filter(({ isPlanned }) => !isPlanned)
   const [refusals, scores] = [new Map<string, Words>(), new Map<string, number>()]
@@ -68,7 +71,10 @@ export function newcomer(request: PlaceRequest, hosts: readonly Host[]): Snapsho
   }
 }
 
-/** It reads where the VMs are before it first yields, so the log may change meanwhile. A VM that moves counts as arrived. */
+/**
+ * Makes the planner's snapshot of a site. It reads where the VMs are before it first yields, so the site's state may
+ * change afterwards. A moving VM counts as being at its destination.
+ */
 export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<void, Snapshot> {
   const hosts = new Map(all.map((host) => [host.id, { ...host, committed: { ...host.committed } }]))
   const placed = Object.values(site.vms).flatMap((record) => {
@@ -88,7 +94,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, spec.protect, require, prefer])
     const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
     alike.set(key, like)
-    // Two guests cannot have the same port or device of one host.
+    // Two guests cannot share a port or device of one host, so ports and devices become `apart` ties.
     const ports = record.wanted === 'running' ? portsOf(record) : []
     vms.push({
       ...like,
@@ -107,7 +113,10 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
   return { hosts: [...hosts.values()].sort((a, b) => compare(a.id, b.id)).map(snapshotHost), vms }
 }
 
-/** Takes the VM and its copy out of what their hosts have committed. */
+/**
+ * Translates a VM for the planner, and subtracts the VM and its synchronous copy from the committed resources of their
+ * hosts.
+ */
 function takenFrom(hosts: ReadonlyMap<string, Host>, host: Host, vm: SiteVm): SnapshotVm {
   const take = ({ committed, id }: Host, size: Size): { host: string; size: Size } => {
     for (const key of ['cpus', 'memoryMiB', 'diskBytes'] as const) committed[key] -= size[key]
@@ -124,7 +133,10 @@ function takenFrom(hosts: ReadonlyMap<string, Host>, host: Host, vm: SiteVm): Sn
   }
 }
 
-/** Only a rule makes a VM leave its host, and none about a round trip, which changes by itself. */
+/**
+ * Corrects the refusal of the VM's own host. Only a broken rule makes a VM leave its host, and rules about round-trip
+ * times do not count, because those times fluctuate.
+ */
 function withOwnHost(
   refusals: ReadonlyMap<string, Words>,
   host: Host,

@@ -1,4 +1,7 @@
-/** What the next start of a VM needs of a host besides room. The destination of a move and the standby of a VM answer by the same list. */
+/**
+ * Lists what the next start of a VM needs of a host besides capacity. The destination of a move and the standby of a VM
+ * are checked against the same list.
+ */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
@@ -12,7 +15,10 @@ import { whyUnable } from './needs.ts'
 import type { Logs } from './request.ts'
 import { portsOf, whyPortTaken } from './taken-ports.ts'
 
-/** What any peer of the site can tell from the logs, and from the abilities that the host has published. */
+/**
+ * Returns why the VM could not start on the host. It uses only the Raft logs and the host's published abilities, so any
+ * peer of the site can call it.
+ */
 export function whyNoStart(
   vm: { readonly id: VmId; readonly spec: string },
   host: PeerId,

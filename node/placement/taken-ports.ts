@@ -1,4 +1,4 @@
-/** Ports of a host that lead to one guest at a time. */
+/** Finds conflicts between forwarded ports. A port of a host can lead to only one guest at a time. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { hostPort } from '../vm/forwards.ts'
 import { specOf } from '../vm/stored-spec.ts'
@@ -6,7 +6,10 @@ import type { PlacedVm } from './filters.ts'
 
 type Forwarding = { readonly id?: VmId; readonly spec: string }
 
-/** Why the VM would not start on the host beside those that are to run there. One that is stopped does not have its ports. */
+/**
+ * Returns which of the VM's forwarded ports another VM on the host uses. A VM that is meant to be stopped does not hold
+ * its ports.
+ */
 export function whyPortTaken(vm: Forwarding, host: PeerId, all: readonly PlacedVm[]): string | undefined {
   const wanted = new Set(portsOf(vm))
   if (wanted.size === 0) return undefined

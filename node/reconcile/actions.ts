@@ -1,6 +1,6 @@
 /**
- * Performs the operations of plan.ts, one row each. vms.ts runs one at a time for each VM, and gives the ports their deadlines
- * (steps.ts).
+ * Performs the operations of plan.ts, one row each. vms.ts runs one operation at a time for each VM, and gives the
+ * ports their deadlines (steps.ts).
  *
  * Invariant: a start checks the plan again right before the guest starts.
  */
@@ -31,13 +31,16 @@ export type ActionPorts = DiskChangePorts & {
   readonly drivers: Pick<Drivers, 'checkStart'>
   readonly grants: Grants
   plan(local: LocalVm): Operation
-  /** The grant's renewal, until it has been applied to the disks. */
+  /** Returns the grant's pending disk update (`renewal`), or undefined once it has been applied to the disks. */
   renewalOf(local: LocalVm): Renewal | undefined
 }
 
 type Action = (local: LocalVm, ports: ActionPorts) => Routine
 
-/** Disks that were captured for a move under this grant have not changed since: the images of the promise are their content. */
+/**
+ * Describes the copy of the disks that stays on this host. If the disks were captured for a move under this grant, they
+ * have not changed since, so the promise's images are their content.
+ */
 function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
   const isLast =
     grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) === 0
@@ -47,7 +50,10 @@ function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: Actio
   return { atMs: clock.wallMs(), content, ...(point && { point }) }
 }
 
-/** A guest that takes longer is reported as a failure. It may still shut down later. */
+/**
+ * The timeout for a guest's shutdown. A guest that takes longer is reported as a failure, though it may still shut down
+ * later.
+ */
 export const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
@@ -173,8 +179,9 @@ export function guestBegan(
 }
 
 /**
- * The images that are read when the grant's disks are made. Disks that are on this host already, as the VM's own or as its synchronous
- * copy, may have outgrown their images in a merge. No peer need have those any more, so they are never asked for.
+ * Returns the images that are needed to make the grant's disks. Disks that are on this host already, as the VM's own or
+ * as its synchronous copy, may no longer need their images after a merge. Those images may be gone from all peers, so
+ * they are never requested.
  */
 function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): DiskState {
   if (grant === undefined) return []
@@ -183,14 +190,20 @@ function grantedImages({ grant, vm }: LocalVm, { deps, disks }: ActionPorts): Di
   return contentOf(isFromCopy(grant, deps) ? [] : grant.disks, grant.origin)
 }
 
-/** The images of such a grant lack what the guest has written since the copy was made. */
+/**
+ * Whether the grant's disks must come from this host's synchronous copy. The images of such a grant lack what the guest
+ * has written since the copy was made.
+ */
 const isFromCopy = (grant: Grant, deps: ActionPorts['deps']): boolean =>
   grant.origin?.isCopy === true || deps.hasTakenCopy(grant)
 
-/** The record goes last: after a crash the rest is deleted. */
+/**
+ * Deletes everything that an abandoned incoming move has made. The arrival record is deleted last, so that the cleanup
+ * is repeated after a crash.
+ */
 function* clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts): Routine {
   const { vm } = local
-  // This also ends a machine that still waits for the guest's memory, which is not reported.
+  // The kill also ends a machine that still waits for the guest's memory. Drivers do not report such a machine.
   yield* waitFor((done) => guests.kill(vm, guestEnded(local, done)))
   yield* waitFor((done) => disks.remove(vm, done))
   yield* waitFor((done) => guests.forget(vm, done))
@@ -198,7 +211,7 @@ function* clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts
   yield* waitFor((done) => grants.deleteArrival(local, done))
 }
 
-/** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
+/** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new disks. */
 function* archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks, guests }: ActionPorts): Routine {
   const replaced = grant?.origin?.replaced
   const guest = grant?.wanted === 'stopped' && ({ guest: 'off' } as const)
@@ -214,7 +227,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   const { vm, grant } = local
   const origin = grant?.origin
   if (grant !== undefined && !disks.has(vm) && isFromCopy(grant, deps)) {
-    // The grant may have more disks than the copy. Their images were not fetched yet.
+    // The grant may have more disks than the copy, and the images of those disks have not been fetched yet.
     local.hasImages = false
     return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
   }
@@ -228,7 +241,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   yield* waitFor((done) => disks.prepare(vm, sourcesOf(grant), done, variables, origin.id))
 }
 
-/** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
+/** Makes the disks that the grant names, if the VM was never started on this host or its disks here are stale. */
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
   if (match === 'lost') refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
@@ -237,7 +250,7 @@ export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch)
   yield* prepareDisks(local, ports)
 }
 
-/** Brings the disks of a guest that is off to its spec, as a start would. */
+/** Updates the disks of a stopped guest to match its spec, as a start would, and returns the machine's configuration. */
 export function* prepareCopy(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine<MachineConfig> {
   const grant = local.grant as Grant
   yield* makeDisks(local, ports, match)
@@ -245,7 +258,10 @@ export function* prepareCopy(local: LocalVm, ports: ActionPorts, match: DiskMatc
   return yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
 }
 
-/** The grant is deleted last: after a crash it is the only sign that files of the VM are left. */
+/**
+ * Deletes the VM's remaining files, and then its grant. The grant goes last, because after a crash it is the only sign
+ * that files are left.
+ */
 function* endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts): Routine {
   yield* attempt(waitFor((done) => guests.forget(local.vm, done)))
   yield* waitFor((done) => userData.remove(local.vm, done))
@@ -257,7 +273,10 @@ const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(gran
 export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> &
   Pick<MachineConfig, 'cards' | 'restoredBy'> & { readonly disks: DiskState }
 
-/** Makes the disks, and reads the user data. If that is lost, the guest starts without it: it needs it only for its first boot. */
+/**
+ * Makes the disks, reads the user data, and returns the machine's configuration. If the user data is lost, the guest
+ * starts anyway, because only its first boot needs that data.
+ */
 export function* prepareMachine(
   ports: Pick<ActionPorts, 'disks' | 'secrets' | 'userData'>,
   terms: MachineTerms,

@@ -1,10 +1,11 @@
 /**
- * Brings the disks of a VM to its spec, before its guest starts (node/vm/disk-slots.ts).
+ * Changes the disks of a VM to match its spec, before its guest starts (node/vm/disk-slots.ts).
  *
- *   download the images of new disks ─▶ if a disk is to go: make a snapshot ─▶ change the disks
+ *   download the images of new disks ─▶ if a disk is to be removed: make a snapshot ─▶ change the disks
  *
- * Invariant: a disk goes only after a snapshot has all that the guest wrote to it. If none can be made, the disk stays on the host until
- * the next start, and the guest starts without it: a full store never stops a guest. So does a volume that is not stored yet.
+ * Invariant: a disk is removed only after a snapshot has all that the guest wrote to it. If no snapshot can be made,
+ * the disk stays on the host until the next start, and the guest starts without it, so a full store never stops a
+ * guest. A detached volume that is not stored yet stays in the same way.
  */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { describeFailure } from '../../protocols/errors.ts'
@@ -58,7 +59,10 @@ export function* changeDisks(grant: Grant, ports: DiskChangePorts): Routine {
   yield* waitFor((done) => ports.disks.change(vm, needed, done))
 }
 
-/** A container's disk of changes is not replaced if it may have folders that its new image declares as VOLUME. */
+/**
+ * Returns the changes to apply. A container's writable disk is not replaced if it may hold folders that the new image
+ * declares as VOLUME.
+ */
 function* keepingVolumes(
   grant: Grant,
   changes: readonly DiskChange[],
@@ -81,18 +85,21 @@ function* keepingVolumes(
 export const fetchImages = (vm: VmId, images: DiskState, { deps, steps }: DiskChangePorts): Routine =>
   steps.wait(vm, 'images.fetch', (done, progressed) => deps.fetch(images, done, progressed))
 
-/** While the guest is off. It goes on without the snapshot: the site's leader has made a recovery point just before. */
+/**
+ * Applies a fleet's disk update while the guest is off, after a snapshot. It continues if the snapshot fails, because
+ * the site's leader has made a recovery point just before.
+ */
 export function* renewDisks(grant: Grant, renewal: Renewal, ports: DiskChangePorts): Routine {
   const { disks, drivers, events } = ports
   const { description, id, userData, was } = renewal
   const { name, vm } = grant
   const { resumeFrom } = drivers.of(vm)
-  // The start makes those that are still to be added.
+  // Only existing disks are changed here. The next start makes the disks that are still to be added.
   const changes = renewal.disks.filter(({ slot }) => disks.stateOf(vm)?.[slot] !== undefined)
   const terms = { id, description, keepMs: UPDATE_SNAPSHOT_MS }
   const saved = yield* attempt(makeSnapshot({ ...grant, spec: was }, terms, ports))
   tellSaved(events, { vm, name, description }, saved)
-  // Memory from a snapshot does not fit other disks.
+  // Discard any saved memory from a snapshot, because it would not match the new disks.
   if (resumeFrom) yield* waitFor((done) => resumeFrom(vm, undefined, done))
   if (userData !== undefined) yield* waitFor((done) => ports.userData.put(vm, userData, done))
   const needed = yield* keepingVolumes(grant, changes, ports)
@@ -121,7 +128,7 @@ function* saveDisks(
 
 type SnapshotTerms = Parameters<Dependencies['keepSnapshot']>[2]
 
-/** The capture has deadlines of its own. */
+/** Captures the disks and keeps them as a snapshot. It sets no deadline, because the capture has its own. */
 function* makeSnapshot(grant: Grant, terms: SnapshotTerms, ports: DiskChangePorts): Routine<string> {
   const captured = yield* waitFor<CapturedDisk[]>((done) => ports.drivers.capture(grant.vm, done))
   return yield* waitFor<string>((done) => ports.deps.keepSnapshot(grant, captured, terms, done))

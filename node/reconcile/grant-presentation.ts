@@ -1,9 +1,10 @@
 /**
- * Presents this host's grants to a group that was recovered (node/state/recovery.ts): first every grant that the group's records lack, also
- * those that it has given up since, then that these were all. The group trusts its records only after every host has done so. A host that
- * was restored from a backup cannot know whether these were all, so it does not say so.
+ * Presents this host's grants to a Raft group that was recovered (node/state/recovery.ts). The host first proposes
+ * every grant that the group's records lack, including grants that it has given up since. It then proposes that the
+ * list is complete. The group trusts its records only after every host has done so. A host that was restored from a
+ * backup cannot know whether its list is complete, so it skips the last step.
  *
- * Invariant: nothing is presented while a grant is being written, so none that the old log gave can follow.
+ * Invariant: nothing is presented while a grant is being written, so no grant from the old log can appear afterwards.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
@@ -22,7 +23,7 @@ import type { Vms } from './vms.ts'
 import { inOrder } from '../base/tasks.ts'
 import { transition } from '../state/site-commands/transitions.ts'
 
-/** What the mesh's group has to know, and a site's. */
+/** The fields of a grant that the mesh's group needs. A site's group needs those of `HeldInSite`. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
 type HeldInSite = Held & VmRecord & Pick<Grant, 'deleting'>
 
@@ -47,8 +48,9 @@ type Dependencies = {
 }
 
 /**
- * Whether a recovered log may have lost a change of the VM's disks. The grant says which volume each disk on this host is, so it is
- * kept until it has been presented. Following the log instead would make a detached volume anew, and drop an attached one.
+ * Whether a recovered log may have lost a change of the VM's disks. The grant says which volume each disk on this host
+ * is, so the grant is kept until it has been presented. Following the log instead would recreate a detached volume, and
+ * drop an attached volume.
  */
 export function hasUnpresentedDisks(
   {
@@ -75,11 +77,15 @@ function layoutOf(vm: { readonly spec: string }): string {
 export class GrantPresentation {
   readonly #deps: Dependencies
   readonly #inProgress = { mesh: false, site: false }
-  /** The generation to which this host has presented what it has, without being able to say that it was all. */
+  /**
+   * For each group, the generation to which this host has presented its grants without being able to declare the list
+   * complete.
+   */
   readonly #incomplete = { mesh: 0, site: 0 }
   /**
-   * Grants are presented again, though the group did not ask for them. `replaced`: another generation's log took the place of this
-   * peer's. `started`: that may have happened before the restart; then only a recovered group is told.
+   * The reason for presenting the grants again, although the site's group did not ask for them. `replaced` means that
+   * another generation's log has replaced this peer's. `started` means that this may have happened before the peer's
+   * restart; then the grants are presented only to a recovered group.
    */
   #repetition: 'started' | 'replaced' | undefined = 'started'
 
@@ -87,7 +93,7 @@ export class GrantPresentation {
     this.#deps = deps
   }
 
-  /** Called until the groups have everything. */
+  /** Presents the grants that a recovered group is waiting for. It is called repeatedly until the groups have them all. */
   update(): void {
     const { agreement, self, unconfirmedGrants, vms } = this.#deps
     if (!vms.isSettled || unconfirmedGrants.whyCatchingUp() !== undefined) return
@@ -121,8 +127,9 @@ export class GrantPresentation {
   }
 
   /**
-   * If a VM was passed on to a host that is silent now, or was deleted, only the promise shows that older grants are void. Without it the
-   * group would let an earlier holder run the VM again.
+   * Returns the promises for VMs whose grants this host has given up. If a VM was passed on to a host that is silent
+   * now, or was deleted, only the promise shows that older grants are void. Without the promise, the group would let an
+   * earlier holder run the VM again.
    */
   #givenUp(): HolderPromise[] {
     const { vms } = this.#deps
@@ -130,8 +137,9 @@ export class GrantPresentation {
   }
 
   /**
-   * A VM whose home is in another site by now is left to that site. A group that was never recovered has lost nothing: it lacks only
-   * VMs that were created in the generation that gave way to it.
+   * Returns the grants that the site's group lacks. A VM whose home has moved to another site is left to that site. A
+   * group that was never recovered has lost nothing: it lacks only the VMs that were created in a rival generation that
+   * lost to it.
    */
   #unknownToSite(): HeldInSite[] {
     const { mesh, site } = this.#deps.agreement
@@ -154,8 +162,8 @@ export class GrantPresentation {
   }
 
   /**
-   * A doubted grant came with a replaced data folder. If no guest runs and no record has the VM, it was probably deleted since, so the grant
-   * is not presented.
+   * Returns the grants that may be presented. An unconfirmed grant came with a replaced data folder. If its guest does
+   * not run and the site has no record of the VM, the VM was probably deleted since, so that grant is left out.
    */
   #grants(): Grant[] {
     const { agreement, unconfirmedGrants, vms } = this.#deps
@@ -163,7 +171,7 @@ export class GrantPresentation {
     return vms.grants().filter(({ vm }) => unconfirmedGrants.whyUnconfirmed(vm) === undefined || isKnown(vm))
   }
 
-  /** One after another; the end only after all of them were accepted. */
+  /** Proposes the grants one after another, and declares the list complete only after all were accepted. */
   #present<H>(
     group: 'mesh' | 'site',
     grants: readonly H[],

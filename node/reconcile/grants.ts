@@ -1,9 +1,11 @@
 /**
- * Grants, promises, arrivals and the notes of moves on disk. One write at a time for each VM.
+ * Stores grants, promises, arrivals (the records of incoming moves) and the notes of outgoing moves on disk, with one
+ * write at a time for each VM.
  *
- * Invariants: a grant is in force once it is synced, a promise before that. So after a crash the disk may allow less than this process
- * did, never more. A grant is deleted only together with a promise that takes its place. It ends the VM's arrival in the same write, so
- * that what a guest has run on never counts as left behind by a move.
+ * Invariants: a grant takes effect once it is synced, and a promise even before that. So after a crash the disk may
+ * allow less than this process did, never more. A grant is deleted only together with a promise that takes its place.
+ * The write of a grant also deletes the VM's arrival, so that disks on which a guest has run never count as the
+ * leftovers of a move.
  */
 import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
@@ -25,7 +27,7 @@ import type { Events } from '../base/events/event-log.ts'
 import { areDisksOf } from '../vm/disk-state.ts'
 import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 
-/** Loads what was on disk when the store was opened. */
+/** Loads the grants, promises, arrivals and move notes that were on disk when the store was opened. */
 export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   for (const [, value] of store.recovered(key('grant'))) {
     const grant = grantRecord.decode(value)
@@ -49,12 +51,12 @@ export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
 
 type Ports = {
   readonly store: Store
-  /** Synced, and with a deadline. `done` is not called once the peer has stopped. */
+  /** Writes and syncs the operations, with a deadline. `done` is not called once the peer has stopped. */
   write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
   /** Whether the disks that a grant names are on this host. */
   hasDisks(grant: Grant): boolean
-  /** A grant was written, or could not be; or a promise was deleted. */
+  /** Called after the write of a grant has succeeded or failed, and after a promise was deleted. */
   written(local: LocalVm, outcome: Outcome<void>): void
 }
 
@@ -75,7 +77,7 @@ export class Grants {
     return this.#writing.has(vm)
   }
 
-  /** Does nothing during another write of the VM: reconciliation asks again. */
+  /** Writes a grant to disk. Does nothing during another write for the VM, because reconciliation calls it again. */
   save(local: LocalVm, terms: Grant, saved?: () => void): void {
     const { vm } = local
     const rest = local.grant === undefined ? local.arrival?.rest : undefined
@@ -92,7 +94,7 @@ export class Grants {
     })
   }
 
-  /** Writes the grant again if what it keeps of the guest has changed. */
+  /** Writes the grant again if the state of the guest or disks that it records has changed. */
   update(local: LocalVm): void {
     const { grant } = local
     if (grant === undefined) return
@@ -106,7 +108,7 @@ export class Grants {
       this.save(local, grant)
   }
 
-  /** Whether disks were made that the grant does not record yet. No guest starts on them until it does. */
+  /** Whether disks were made that the grant does not record yet. No guest starts on them until the grant records them. */
   hasUnrecordedDisks({ grant }: LocalVm): boolean {
     return grant !== undefined && grant.made !== true && this.#ports.hasDisks(grant)
   }
@@ -116,12 +118,12 @@ export class Grants {
     if (isOfNewEpoch(local, grant)) {
       const { vm, name, epoch } = grant
       this.#ports.events.record('vm-granted', { vm, name, epoch: printEpoch(epoch) })
-      // Failures and a shutdown under the old grant say nothing about the new one.
+      // Failures and a shutdown under the old grant say nothing about the new grant.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
-    // The way back does not wait for the pause after a start that failed.
+    // A new disk update resets the failures, so that a rollback does not wait for the backoff after a failed start.
     if (grant.renewal && grant.renewal.id !== local.grant?.renewal?.id) Object.assign(local, NO_FAILURES)
-    // The change may mend what its starts have failed for, such as a port that is taken.
+    // A changed spec resets the backoff, because it may fix the cause of failed starts, such as a port that is taken.
     if (grant.spec !== local.grant?.spec) Object.assign(local, { failures: 0, retryAtMs: 0 })
     if (!hasImages(grant.disks, imagesOf(local.grant?.disks ?? []))) local.hasImages = false
     if (local.arrival !== undefined)
@@ -137,7 +139,7 @@ export class Grants {
     else this.#ports.events.record('vm-wished', terms)
   }
 
-  /** Before a move makes anything here. */
+  /** Writes the record of an incoming move. Call it before the move creates anything on this host. */
   expect(local: LocalVm, arrival: Arrival, done: Done<void>): void {
     const value = arrivalRecord.encode(arrival)
     const isKnown = local.arrival && Buffer.compare(arrivalRecord.encode(local.arrival), value) === 0
@@ -148,7 +150,10 @@ export class Grants {
     })
   }
 
-  /** In force at once. Without `done` it is not synced, and survives the end of the peer but not a power cut. */
+  /**
+   * Sets or deletes the note of an outgoing move, with immediate effect. Without `done` the write is not synced, so it
+   * survives a crash of the peer but not a power cut.
+   */
   noteMove(local: LocalVm, note: MoveNote | undefined, done?: Done<void>): void {
     const at = key('move', local.vm)
     const op: Op = note ? { kind: 'put', key: at, value: moveNote.encode(note) } : { kind: 'del', key: at }
@@ -157,7 +162,7 @@ export class Grants {
     else this.#ports.write(local.vm, [op], done)
   }
 
-  /** Nothing of it is left. */
+  /** Deletes the record of an incoming move. Call it after deleting the disks and the machine that the move made. */
   deleteArrival(local: LocalVm, done: Done<void>): void {
     this.#ports.write(local.vm, [{ kind: 'del', key: key('arrival', local.vm) }], (outcome) => {
       if (outcome.ok) local.arrival = undefined
@@ -165,7 +170,7 @@ export class Grants {
     })
   }
 
-  /** Never to run the VM again under this epoch. */
+  /** Records this host's promise never to run the VM again under the promise's epoch. */
   promise(local: LocalVm, promise: HolderPromise, done: Done<void>): void {
     local.promise = promise
     this.#ports.write(
@@ -175,7 +180,7 @@ export class Grants {
     )
   }
 
-  /** The move that the promise was made for is cancelled. */
+  /** Deletes a promise after the move for which it was made has been cancelled. */
   deletePromise(local: LocalVm): void {
     const { promise } = local
     this.#writeAlone(local, [{ kind: 'del', key: key('promise', local.vm) }], (outcome) => {
@@ -186,8 +191,8 @@ export class Grants {
   }
 
   /**
-   * Replaces the grant by a promise for good. After a restart the log is replayed, and passes through the state in which the VM was
-   * placed here: without the promise the VM would be started again.
+   * Replaces the grant by a permanent promise. After a restart the log is replayed, and passes through the state in
+   * which the VM was placed here: without the promise the VM would be started again.
    */
   delete(local: LocalVm, done: Done<void>): void {
     const { vm, grant } = local
@@ -221,6 +226,9 @@ export class Grants {
 const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
   held === undefined || compareEpochs(held.epoch, grant.epoch) !== 0
 
-/** A new epoch alone gives a VM no other disks. A restore or a move does. */
+/**
+ * Whether the disks that were made under the present grant are also those of the next grant. A new epoch alone does not
+ * change a VM's disks, but a restore or a move does.
+ */
 const hadDisks = ({ grant: held }: LocalVm, next: Grant): boolean =>
   held?.made === true && areDisksOf(next, imagesOf(held.disks), held.origin?.id)

@@ -1,5 +1,7 @@
 /**
- * The site while it is planned. A search tries moves, and then takes them back or accepts them with a reason.
+ * The board is the planner's working model of a site. A piece is a VM, or several VMs that must move together; its
+ * `home` is its host in the snapshot. A search tries moves of pieces, and then undoes them or accepts them with a
+ * reason.
  *
  * Invariant: `path` leads from the snapshot to the accepted state, and each of its moves fits when its turn comes.
  */
@@ -16,7 +18,7 @@ export type Why = { readonly goal: Goal; readonly reason: Reason; readonly gain:
 
 /** Each failure of a move multiplies its cost by this. */
 const FAILURE_FACTOR = 4
-/** After as many, a VM goes to that host only if it needs one. */
+/** After this many failed moves to a host, a VM goes there only if it needs a new host. */
 const FAILURES_MAX = 3
 
 export class Board {
@@ -26,13 +28,13 @@ export class Board {
   readonly pieces: readonly Piece[]
   readonly work: Work
   readonly loads: Loads
-  /** Moves that are being tried. */
+  /** The moves that are being tried, and are not yet accepted or undone. */
   readonly trail: (Move & { readonly versions: readonly [number, number] })[] = []
   /** The first reason for which a piece has moved, or a host was woken or put to sleep. */
   readonly whys = new Map<Piece | Host, Why>()
   readonly unmet: Unmet[] = []
   path: readonly Move[] = []
-  /** VMs that are not on the host of the snapshot. */
+  /** The number of VMs that are on another host than in the snapshot. */
   moved = 0
   #version = 0;
 
@@ -63,7 +65,7 @@ export class Board {
     return this.hosts.filter((host) => host.state === state)
   }
 
-  /** By room and hard rules. */
+  /** Whether the host has the capacity for the piece, and the hard rules allow it there. */
   fits(piece: Piece, to: Host): boolean {
     const { cpus, diskBytes, memoryMiB } = piece.sizeOn(to)
     const { limit } = to
@@ -72,7 +74,7 @@ export class Board {
     return to.diskBytes + diskBytes <= limit.diskBytes && this.allows(piece, to)
   }
 
-  /** By hard rules alone. */
+  /** Whether the hard rules allow the piece on the host, ignoring capacity. */
   allows(piece: Piece, to: Host): boolean {
     if (to.state !== 'awake' || to === piece.host || piece.refusalBy(to) !== undefined) return false
     for (const { members } of piece.hard) this.work.add(members.length)
@@ -87,7 +89,10 @@ export class Board {
     return piece.refusalBy(home) === undefined && !piece.hard.some((group) => isBroken(group, piece, home))
   }
 
-  /** Whether a goal other than `hosts` may move it. One that the plan moves anyway may get another destination. */
+  /**
+   * Whether a goal other than `hosts` may move the piece. A piece that the plan moves anyway may get another
+   * destination.
+   */
   isFree(piece: Piece, restMs = this.policy.restMs): boolean {
     if (piece.host?.state !== 'awake') return false
     if (piece.host !== piece.home) return true
@@ -97,7 +102,10 @@ export class Board {
     )
   }
 
-  /** In GiB, and against its home: a move that the plan takes back costs nothing. `fixedGiB` stands for the risk and the pause. */
+  /**
+   * Returns the cost in GiB of moving a piece from its original host, so a move back there costs nothing. `fixedGiB`
+   * stands for the risk and the downtime.
+   */
   cost(piece: Piece, to: Host, fixedGiB: number): number {
     if (to === piece.home) return 0
     let cost = 0
@@ -141,7 +149,7 @@ export class Board {
     return false
   }
 
-  /** Takes back the moves of the trail after the first `mark`. */
+  /** Undoes all tried moves after the first `mark` moves. */
   rewind(mark = 0): void {
     for (const { from, piece, to, versions } of this.trail.splice(mark).reverse()) {
       this.#put(piece, from)
@@ -150,7 +158,10 @@ export class Board {
     }
   }
 
-  /** Makes the trail a part of the plan. `route`: of `this.route()`, where the trail's own order does not fit. */
+  /**
+   * Adds the tried moves to the plan. Pass the result of `this.route()` as `route` if the moves do not fit in the order
+   * in which they were tried.
+   */
   accept(goal: Goal, gain: number, reasonOf: (move: Move) => Reason, route?: readonly Move[]): void {
     const moves = this.trail.splice(0)
     const firsts = new Map(moves.toReversed().map((move) => [move.piece, move]))
@@ -166,7 +177,10 @@ export class Board {
     this.path = route ?? [...this.path, ...moves]
   }
 
-  /** One move for each piece from its home to where it is now, in an order in which each fits. Undefined if they block each other. */
+  /**
+   * Returns one move for each moved piece, from its original host to its present host, in an order in which each move
+   * fits. Returns undefined if the moves block each other.
+   */
   *route(): Search<Move[] | undefined> {
     const all = [...new Set([...this.path, ...this.trail].map(({ piece }) => piece))]
       .filter(({ home, host }) => host !== home)

@@ -1,6 +1,7 @@
 /**
- * The goal `evenness`, by iterated local search: descend by the best moves and swaps; then undo or force a few moves, descend again, and
- * keep the result if it is better. Cost counts against the snapshot, so the plan has one move for each VM.
+ * Pursues the goal `evenness` by iterated local search: descend by the best moves and swaps; then undo or force a few
+ * moves, descend again, and keep the result if it is better. A VM's cost is counted from its host in the snapshot, so
+ * the plan has at most one move for each VM.
  */
 import type { Board } from './board.ts'
 import { Imbalance } from './imbalance.ts'
@@ -9,34 +10,40 @@ import { type Guard, spareGuard } from './spare.ts'
 import { pointsOf } from './ties.ts'
 import type { Search } from './work.ts'
 
-/** What a search minimises. */
+/** The objective that a search minimises. */
 type Aim = {
-  /** The imbalance at which it stops. */
+  /** The imbalance at which the search stops. */
   readonly target: number
-  /** Added to the cost of each move. */
+  /** A fixed amount that is added to the cost of each move. */
   readonly fixedGiB: number
-  /** The worth of a change; none at 0 or less. */
+  /** Rates a move or swap. A change with a worth of 0 or less is not made. */
   readonly worth: (gain: number, costGiB: number) => number
-  /** Of a result; lower is better. */
+  /** Rates the result of a search; lower is better. */
   readonly value: (imbalance: number, costGiB: number) => number
 }
 
-/** Rounding errors are smaller. */
+/** The smallest gain that counts. Rounding errors stay below it. */
 const GAIN_MIN = 1e-7
-/** What a move costs besides its bytes. Without it the search moves many small VMs. */
+/** The fixed cost of a move, besides its bytes. Without this cost the search would move many small VMs. */
 const MOVE_GIB = 6
-/** Another destination for a VM that moves anyway is ranked as this share of a move. */
+/** Changing the destination of a VM that moves anyway is ranked as costing this share of a move. */
 const REDIRECT_SHARE = 0.25
-/** Evaluations after which no new round begins. */
+/** The number of evaluations after which no new round of the search begins. */
 const ROUNDS_WORK_MAX = 3_000_000
-/** Evaluations after which the best move so far is taken. In a site of 16 hosts and 200 VMs that is the best of all. */
+/**
+ * The number of evaluations after which the best move found so far is taken. In a site of 16 hosts and 200 VMs, that
+ * covers all moves.
+ */
 const CHANGE_WORK = 3_000
-/** Rounds without a better result, for each VM that may move. */
+/** The search ends after this many rounds without a better result for each VM that may move. */
 const PATIENCE = 30
-/** Where the tolerance is out of reach, a GiB has to gain this, divided by the number of hosts. */
+/**
+ * If the tolerance cannot be reached, each GiB moved must lower the imbalance by this amount divided by the number of
+ * hosts.
+ */
 const PRICE = 0.004
 
-/** The cheapest way to a target. */
+/** Returns the objective of reaching a target imbalance at the lowest cost. */
 const reaching = (target: number, fixedGiB: number): Aim => ({
   target,
   fixedGiB,
@@ -59,7 +66,8 @@ export function* even(board: Board): Search {
   const guard = yield* spareGuard(board)
   const search = (aim: Aim): Search => new Leveller(board, imbalance, aim, guard).run()
   if (pricePerGiB !== undefined) yield* search(priced(pricePerGiB, 0))
-  // With a tolerance of 0 only the budget of moves ends the search, so their number counts and their size hardly does.
+  // With a tolerance of 0, only the budget of moves ends the search. A high fixed cost then makes the number of moves
+  // count, and their size hardly at all.
   else yield* search(reaching(tolerance, tolerance > 0 ? MOVE_GIB : 1_000))
   const isMissed = pricePerGiB === undefined && tolerance > 0 && imbalance.measure() > tolerance
   if (isMissed) {
@@ -86,7 +94,10 @@ class Leveller {
   readonly #aim: Aim
   readonly #guard: Guard
   readonly #free: Set<Piece>
-  /** They sit out this descent: they were just forced, or their move took the room for a failure. */
+  /**
+   * The pieces that may not move in this descent: they were just moved at random, or their move would use up the spare
+   * capacity for a host failure.
+   */
   readonly #banned = new Set<Piece>()
   #best: Change | undefined
   #now = 0
@@ -135,14 +146,17 @@ class Leveller {
       const isUndone = away.length > 0 && work.pick([true, false])
       const piece = work.pick(isUndone ? away : free)
       const to = isUndone && piece.home?.state === 'awake' ? piece.home : work.pick(this.#imbalance.hosts)
-      // Where it does not fit, another piece takes its place.
+      // If the piece does not fit, it swaps with a random piece of the destination.
       const back = this.#board.fits(piece, to) || to.pieces.length === 0 ? undefined : work.pick(to.pieces)
       if ((back && !this.#mayMove(back)) || !this.#isHarmless(piece, to, back)) continue
       if (this.#board.tryMove(piece, to, back)) this.#banned.add(piece)
     }
   }
 
-  /** `keepsRoute`: a VM gets another destination only if the moves then do not block each other. */
+  /**
+   * Makes the best move or swap until none helps. With `keepsRoute`, a VM gets another destination only if the moves
+   * then do not block each other.
+   */
   *#descend(keepsRoute = false): Search {
     const board = this.#board
     const hopes = new Map<Host, number>()
@@ -159,7 +173,10 @@ class Leveller {
     this.#banned.clear()
   }
 
-  /** A move from the hosts that had the best ones before; failing that from any host; failing that a swap. */
+  /**
+   * Finds the next change. It tries moves from the hosts that had the best moves before, then moves from any host, and
+   * then swaps.
+   */
   *#findChange(hopes: Map<Host, number>): Search<Change | undefined> {
     const { hosts } = this.#imbalance
     this.#now = this.#imbalance.measure()
@@ -201,7 +218,7 @@ class Leveller {
     }
   }
 
-  /** The cheap tests come first: this runs millions of times. */
+  /** Keeps a move or swap if it is the best so far. The cheap tests come first, because this runs millions of times. */
   #consider(piece: Piece, to: Host, back: Piece | undefined): void {
     const board = this.#board
     const from = piece.host as Host
@@ -239,7 +256,7 @@ class Leveller {
     return this.#board.cost(piece, to, fixedGiB) - this.#board.cost(piece, piece.host as Host, fixedGiB)
   }
 
-  /** For the goals before this one. */
+  /** Whether a move or swap does no harm to the goals that rank above evenness. */
   #isHarmless(piece: Piece, to: Host, back?: Piece): boolean {
     const [board, from] = [this.#board, piece.host as Host]
     if (board.keepsFailing(piece, to) || pointsOf(piece, to) < pointsOf(piece, from)) return false

@@ -1,19 +1,31 @@
-/** Finds a host for each of several pieces, by backtracking. Sums of free room cannot tell that: a VM is not split between hosts. */
+/**
+ * Finds a host for each of several pieces, by backtracking. Sums of free capacity cannot prove that the pieces fit,
+ * because a VM is not split between hosts.
+ */
 import type { Board } from './board.ts'
 import { type Host, type Piece, ranked, SIZE_KEYS, sum, total } from './pieces.ts'
 import type { Search } from './work.ts'
 
-/** The hosts to try for a piece, the best first. It fits each of them. */
+/** Returns the hosts to try for a piece, the best first. The piece must fit each of these hosts. */
 export type Choices = (piece: Piece) => Host[]
 
-/** Dead ends before a search gives up. Ten times as many find hardly any more. */
+/** The number of dead ends after which a search gives up. Ten times as many find hardly any more solutions. */
 const RETREATS_MAX = 500
-/** Evaluations after which a dead end is final. Large groups make each retreat dear, and one hopeless host must not use up the goal's work. */
+/**
+ * The number of evaluations after which a dead end is final. Large groups make backtracking expensive, and one hopeless
+ * host must not use up the goal's budget of work.
+ */
 const WORK_MAX = 500_000
-/** Hosts that `byShape` compares. The loss of every host of a large site is tried, again and again. */
+/**
+ * The most hosts that `byShape` compares. The limit saves time in a large site, where the loss of every host is
+ * simulated many times.
+ */
 const COMPARED_MAX = 8
 
-/** Puts the moves on the trail, or none. */
+/**
+ * Finds hosts for all pieces and leaves their moves on the board's trail. If that fails, returns false and leaves no
+ * moves.
+ */
 export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): Search<boolean> {
   const [mark, order] = [board.trail.length, largestFirst(pieces)]
   const untried: Host[][] = []
@@ -37,7 +49,7 @@ export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): 
   return false
 }
 
-/** As many as fit, and no part of a group that stays together. Returns the others. */
+/** Places as many pieces as fit, but never a part of a `together` group. Returns the pieces that got no host. */
 export function* fitMost(
   board: Board,
   pieces: readonly Piece[],
@@ -53,7 +65,10 @@ export function* fitMost(
   return stranded
 }
 
-/** First the host that is left with equal shares of memory and CPUs, because one is of no use without the other. */
+/**
+ * Ranks first the host that would be left with the most equal shares of memory and CPUs, because free memory is useless
+ * without free CPUs, and vice versa.
+ */
 export const byShape =
   (board: Board): Choices =>
   (piece) => {
@@ -66,7 +81,7 @@ export const byShape =
 export const lopsidedness = ({ size }: Piece, { cpus, limit, memoryMiB }: Host): number =>
   Math.abs((memoryMiB + size.memoryMiB) / (limit.memoryMiB || 1) - (cpus + size.cpus) / (limit.cpus || 1))
 
-/** By sums, which can only tell that they do not fit. */
+/** Whether the summed free capacity of the awake hosts covers the pieces. Only `false` is certain. */
 export function hasRoom(board: Board, pieces: readonly Piece[]): boolean {
   const awake = board.hostsThatAre('awake')
   const needed = total(

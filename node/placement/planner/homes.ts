@@ -1,4 +1,7 @@
-/** The goals `hosts` and `rules`: a place for each piece that has none, or may not stay where it is. A host is woken only if that helps. */
+/**
+ * Pursues the goals `hosts` and `rules`: finds a host for each piece that has none, or may not stay on its host. A host
+ * is woken only if that helps.
+ */
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Board } from './board.ts'
 import { byShape, fitMost } from './fit.ts'
@@ -10,7 +13,10 @@ import type { Reason } from './steps.ts'
 import { isBroken, tieText } from './ties.ts'
 import type { Search } from './work.ts'
 
-/** Hosts on which a new VM is tried against the room for a failure. Each try places all VMs of the site. */
+/**
+ * The most hosts on which a new VM is tried to see whether the spare capacity for a host failure remains. Each try
+ * places all VMs of the site.
+ */
 export const SPARE_TRIES_MAX = 8
 
 export function* findHosts(board: Board): Search {
@@ -51,12 +57,16 @@ function* keepingSpare(board: Board, piece: Piece, guard: Guard): Search<Piece[]
   return [piece]
 }
 
-/** Repeats an attempt with more hosts awake, while that leaves fewer pieces stranded. The moves of the best one stay on the trail. */
+/**
+ * Repeats an attempt with more hosts awake, while that leaves fewer pieces stranded. The moves of the best attempt stay
+ * on the trail.
+ */
 function* waking(board: Board, goal: Goal, attempt: () => Search<Piece[]>): Search<Piece[]> {
   const mark = board.trail.length
   let stranded = yield* attempt()
   const { length } = stranded
-  // The smallest host for one VM, and few hosts for many.
+  // For one stranded piece, wake the smallest host first. For several, wake the largest first, so that few hosts are
+  // needed.
   for (const host of ranked(
     board.hostsThatAre('asleep'),
     ({ limit }) => (length > 1 ? -1 : 1) * limit.memoryMiB,
@@ -79,7 +89,10 @@ function* waking(board: Board, goal: Goal, attempt: () => Search<Piece[]>): Sear
   return stranded
 }
 
-/** Of two VMs that are in each other's way, the smaller one moves. A rule does not wait for the rest after a move. */
+/**
+ * Moves the pieces that break a hard rule. Of two VMs in conflict, the smaller moves. The cooldown after a move
+ * (`restMs`) does not apply.
+ */
 export function* mendRules(board: Board): Search {
   const offenders: Piece[] = []
   for (const piece of board.pieces) {
@@ -100,11 +113,12 @@ export function* mendRules(board: Board): Search {
   }
 }
 
-/** Moves it to a host with room, or to one that has room once another piece has left. */
+/** Moves the piece to a host that has capacity for it, if necessary after another piece has left that host. */
 function* relocate(board: Board, piece: Piece): Search<Piece[]> {
   const from = piece.host as Host
   const split = piece.hard.filter((group) => isBroken(group, piece, from))
-  // Another host of the same rack brings it no closer to its group.
+  // A move must change the label that the broken tie goes by. For example, another host of the same rack brings the
+  // piece no closer to its group.
   const helps = (to: Host): boolean =>
     piece.refusalBy(from) !== undefined || split.some(({ by }) => placeOf(to, by) !== placeOf(from, by))
   if (byScore(board)(piece).some((to) => helps(to) && board.tryMove(piece, to))) return []

@@ -1,4 +1,7 @@
-/** How uneven hosts are: the standard deviation of their shares of memory committed, plus that of their vCPUs per core. */
+/**
+ * Measures how uneven hosts are: the standard deviation of their shares of memory committed, plus that of their vCPUs
+ * per core.
+ */
 import type { Host } from './pieces.ts'
 
 export class Imbalance {
@@ -11,12 +14,15 @@ export class Imbalance {
     this.hosts = hosts.filter(({ limit }) => limit.cpus > 0 && limit.memoryMiB > 0)
   }
 
-  /** The other methods refer to the hosts as they were at the last call of this one. */
+  /** Returns the current imbalance. `after` starts from the hosts as they were at the last call of this method. */
   measure(): number {
     return this.#memory.measure(this.hosts, memoryShare) + this.#cpus.measure(this.hosts, cpuShare)
   }
 
-  /** If so much went from one host to another. Takes constant time. */
+  /**
+   * Returns the imbalance that would result if this memory and these CPUs moved between the two hosts. Takes constant
+   * time.
+   */
   after(from: Host, to: Host, memoryMiB: number, cpus: number): number {
     return (
       this.#memory.after(
@@ -49,7 +55,7 @@ class Spread {
     return this.after(0, 0, 0, 0)
   }
 
-  /** The deviation after two shares have changed. */
+  /** Returns the standard deviation after two shares have changed by the given amounts. */
   after(one: number, byOne: number, other: number, byOther: number): number {
     const mean = (this.#sum + byOne + byOther) * this.#perHost
     const variance =

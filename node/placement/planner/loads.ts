@@ -1,7 +1,7 @@
 /**
- * Judges load by hindsight: adds up the recorded loads of a host's VMs, and asks how much would have been above the threshold. That needs
- * no forecast, and separates VMs that peak together. It counts the amount and not the time: fewer overloaded hours are easiest to get by
- * piling all busy VMs on one host.
+ * Judges load by hindsight: adds up the recorded loads of a host's VMs, and asks how much would have been above the
+ * threshold. That needs no forecast, and separates VMs that peak together. It counts the amount of overload and not its
+ * duration: fewer overloaded hours are easiest to get by piling all busy VMs on one host.
  */
 import type { Host, Piece } from './pieces.ts'
 import type { Policy } from './policy.ts'
@@ -10,15 +10,15 @@ import type { Reason } from './steps.ts'
 import type { Search, Work } from './work.ts'
 
 const HOUR_MS = 3_600_000
-/** Load that lasts is taken to go on for this long. */
+/** Sustained load is assumed to continue for this long. */
 const AHEAD_HOURS = 2
-/** Load of so long ago counts half. */
+/** Recorded load of this age counts half. */
 const HALF_LIFE_HOURS = 12
-/** Load above the whole capacity counts as many times more, because guests feel it. */
+/** The extra weight of load above a host's whole capacity, because such load slows the guests down. */
 const UNMET_EXTRA = 6
 /** An hour of overload is an hour in which a host is this share of its capacity above the threshold. */
 const OVERLOAD_SHARE = 0.2
-/** Values that take as long as one evaluation. */
+/** The number of load values that take as long to process as one evaluation, the planner's unit of work. */
 const VALUES_PER_EVALUATION = 16
 
 const CAPACITIES: Readonly<Record<keyof Load, (host: Host['given'], policy: Policy) => number>> = {
@@ -27,19 +27,22 @@ const CAPACITIES: Readonly<Record<keyof Load, (host: Host['given'], policy: Poli
   disk: (_, policy) => policy.diskBytesPerSecond,
 }
 
-/** `lasting`: the load that has held for the policy's `lastsMs`. */
+/** A time series of load. `lasting` is the load that was sustained for the policy's `lastsMs`. */
 type Line = { readonly values: Float32Array; readonly peak: number; readonly lasting: number }
 type HostLine = Line & { readonly version: number; excess?: number }
 type Strain = Extract<Reason, { code: 'load' }>
 
-/** One resource. Lines are added up when they are first needed. */
+/** The load on one resource (CPU, memory or disk). The series of hosts and pieces are summed when they are first needed. */
 class Resource {
   readonly name: keyof Load
   readonly #policy: Policy
   readonly #work: Work
-  /** The hours for which each value counts. */
+  /** The weight of each recorded value, in hours. Older values weigh less. */
   readonly #weights: Float32Array
-  /** The hours for which lasting load counts. It also stands in for the part of a day that the values do not cover. */
+  /**
+   * The weight of sustained load, in hours. Sustained load also stands in for the part of a day that the recorded
+   * values do not cover.
+   */
   readonly #aheadHours: number
   readonly #lastingSteps: number
   readonly #none: Line
@@ -70,7 +73,10 @@ class Resource {
     return CAPACITIES[this.name](host.given, this.#policy) || 1
   }
 
-  /** The load above the threshold times its hours, with one piece more and one less. */
+  /**
+   * Returns the host's load above the threshold times its hours, with the piece `plus` added and the piece `minus`
+   * removed.
+   */
   excess(host: Host, plus?: Piece, minus?: Piece): number {
     const own = this.ofHost(host)
     if (plus === undefined && minus === undefined)
@@ -115,7 +121,7 @@ class Resource {
     const [steps, recent] = [this.#weights.length, this.#lastingSteps]
     if (all === undefined || all.length < steps) return this.#none
     const values = all.length === steps ? all : all.subarray(-steps)
-    // The lower quartile: a short dip does not end a load.
+    // The sustained load is the lower quartile of the recent values, so that a short dip does not end it.
     const lasting =
       steps < recent ? 0 : (values.slice(-recent).sort()[Math.floor((recent - 1) / 4)] as number)
     return { values, peak: peakOf(values), lasting }
@@ -142,12 +148,12 @@ function peakOf(values: Float32Array): number {
   return peak
 }
 
-/** Sums of 32-bit values differ by this many hours with their order. */
+/** The rounding noise in hours of overload. Sums of 32-bit floats differ this much depending on their order. */
 export const NOISE_HOURS = 1e-3
 
-/** All resources, in hours of overload. Without recorded load everything is 0. */
+/** Measures the load on all resources in hours of overload. Without recorded load, every result is 0. */
 export class Loads {
-  /** The time that it covers. */
+  /** The length of the recorded load that is considered. */
   readonly spanMs: number
   readonly #resources: readonly Resource[]
   readonly #work: Work
@@ -162,7 +168,7 @@ export class Loads {
       .map((name) => new Resource(name, policy, work, { stepMs, steps }))
   }
 
-  /** Adds up the lines of all hosts, so that no later call takes long. */
+  /** Sums the load series of all hosts in advance, so that no later call takes long. */
   *prepare(hosts: readonly Host[]): Search {
     for (const resource of this.#resources)
       for (const host of hosts) {
@@ -177,14 +183,17 @@ export class Loads {
     return hours / OVERLOAD_SHARE
   }
 
-  /** What a piece adds to a host, or has added to its own. */
+  /** Returns the hours of overload that a piece would add to a host, or that it causes on its present host. */
   harm(piece: Piece, host: Host): number {
     return piece.host === host
       ? this.hours(host) - this.hours(host, undefined, piece)
       : this.hours(host, piece) - this.hours(host)
   }
 
-  /** What a move or a swap saves. Negative if any resource gets shorter, so that two resources never send a VM back and forth. */
+  /**
+   * Returns the hours of overload that a move or swap saves. The result is negative if any resource gets worse, so that
+   * two resources never send a VM back and forth.
+   */
   relief(piece: Piece, to: Host, back?: Piece): number {
     const from = piece.host as Host
     let hours = 0
@@ -198,7 +207,7 @@ export class Loads {
     return hours
   }
 
-  /** The fullest resource of a host: by its lasting load, or by its peak. */
+  /** Returns the most loaded resource of a host, by sustained load or by peak load. */
   strain(host: Host, by: 'lasting' | 'peak'): Strain {
     let worst: Strain = {
       code: 'load',
@@ -215,7 +224,7 @@ export class Loads {
   }
 }
 
-/** The length of a snapshot's series. */
+/** Returns the number of values in each load series of a snapshot. */
 export function stepsOf({ vms }: Snapshot): number {
   for (const { load } of vms) {
     const series = load?.cpu ?? load?.memory ?? load?.disk

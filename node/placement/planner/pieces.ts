@@ -9,17 +9,17 @@ export const NO_SIZE: Size = { cpus: 0, memoryMiB: 0, diskBytes: 0 }
 
 export class Host {
   readonly given: SnapshotHost
-  /** `cpus` are virtual ones. */
+  /** The most that may be committed on the host. `cpus` counts virtual CPUs. */
   readonly limit: Size
   readonly perMiB: number
   readonly perCore: number
   readonly pieces: Piece[] = []
   state: HostState
-  /** What is committed. */
+  /** The committed CPUs, followed by the committed memory and disk space. */
   cpus = 0
   memoryMiB = 0
   diskBytes = 0
-  /** Changes with `pieces`. */
+  /** A number that changes whenever `pieces` changes, so that caches can be validated. */
   version = 0
 
   constructor(given: SnapshotHost, overcommit: number) {
@@ -44,7 +44,7 @@ export class Host {
 }
 
 export type Group = Required<Tie> & {
-  /** A piece stands here once for each of its VMs in the group. */
+  /** The group's pieces. A piece appears once for each of its VMs in the group. */
   readonly members: Piece[]
 }
 
@@ -68,7 +68,10 @@ export class Piece {
     this.#hasStandby = vms.some(({ standby }) => standby !== undefined)
   }
 
-  /** What it adds to a host. A standby has committed a part already. */
+  /**
+   * Returns the resources that the piece adds to a host. A host that is the standby of one of its VMs has committed a
+   * part already.
+   */
   sizeOn(host: Host): Size {
     if (!this.#hasStandby) return this.size
     const held = total(
@@ -89,7 +92,10 @@ export const bytesOf = (vm: SnapshotVm, to: Host): number =>
 export const placeOf = ({ given: { id, labels } }: Host, by: string): string =>
   by === 'host' ? id : ((labels !== undefined && Object.hasOwn(labels, by) ? labels[by] : undefined) ?? '')
 
-/** The pieces are on no host yet. A VM whose host is not in the snapshot is left out. */
+/**
+ * Makes the planner's hosts and pieces from a snapshot. The pieces are not put on their hosts yet. A VM whose host is
+ * not in the snapshot is left out.
+ */
 export function* piecesOf(
   snapshot: Snapshot,
   overcommit: number,
@@ -123,7 +129,7 @@ function groupsOf(vms: readonly SnapshotVm[], hosts: readonly Host[]): Map<Snaps
   for (const tied of Map.groupBy(all, ({ tie }) => `${tie.kind} ${tie.by} ${tie.group}`).values()) {
     const ties = tied.map(({ tie }) => tie)
     const { by, group: name, kind } = ties[0] as Tie
-    // Such as `together` by site: nothing that happens here can break it.
+    // Skip a tie that no move within this site can break, such as `together` by site.
     if (kind === 'together' && hosts.every((host) => placeOf(host, by) === placeOf(hosts[0] ?? host, by)))
       continue
     const group: Group = {
@@ -180,7 +186,7 @@ export function sum<T>(items: readonly T[], of: (item: T) => number): number {
   return all
 }
 
-/** The lowest key first. Each key is computed once, and items whose key is Infinity are left out. */
+/** Sorts items by ascending key. Each key is computed once, and items whose key is Infinity are left out. */
 export const ranked = <T>(items: readonly T[], keyOf: (item: T) => number): T[] =>
   items
     .map((item) => ({ item, key: keyOf(item) }))

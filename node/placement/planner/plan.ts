@@ -1,8 +1,10 @@
 /**
- * The planner: from a snapshot of a site and a policy to steps. Pure, and bounded by evaluations (work.ts).
+ * The planner computes steps from a snapshot of a site and a policy. It is pure, and its work is bounded by a count of
+ * evaluations (work.ts).
  *
- * Invariants (test/node/placement/planner.test.ts): each step fits when its turn comes, and breaks no hard rule, except that VMs which stay
- * together move one directly after the other. Hosts are woken first and put to sleep last. Under steady load, repeated plans come to rest.
+ * Invariants (test/node/placement/planner.test.ts): each step fits when its turn comes, and breaks no hard rule, except
+ * that VMs which stay together move one directly after the other. Hosts are woken first and put to sleep last. Under
+ * steady load, repeated plans stop moving VMs.
  */
 import { Board, type Why } from './board.ts'
 import { even } from './evenness.ts'
@@ -29,7 +31,7 @@ const SEARCHES: Readonly<Record<Goal, (board: Board) => Search>> = {
 
 export const plan = (snapshot: Snapshot, policy: Policy): Plan => finish(planning(snapshot, policy))
 
-/** `plan` with pauses, for a peer (node/features/placement/search.ts). */
+/** Does the same as `plan`, but yields regularly so that a peer stays responsive (node/features/placement/search.ts). */
 export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
   const board = yield* Board.of(snapshot, policy)
   for (const goal of GOALS.filter((each) => policy.goals.includes(each))) {
@@ -40,7 +42,8 @@ export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
   yield* board.loads.prepare(board.hosts)
   if (policy.goals.includes('load')) reportLoad(board)
   const steps = yield* stepsOf(board)
-  // Where direct moves block each other, a VM goes by way of a third host, which the searches have not counted.
+  // Where direct moves block each other, a VM goes via a third host. The searches do not count that extra move, so a
+  // plan that exceeds the budget is made again with a lower budget.
   const optional = steps.filter(({ goal, kind }) => kind === 'move' && goal !== 'hosts').length
   if (optional > policy.movesMax)
     return yield* planning(snapshot, { ...policy, movesMax: policy.movesMax - 1 })
@@ -67,7 +70,10 @@ function* stepsOf(board: Board): Search<Step[]> {
   return [...power('wake', 'awake'), ...moves, ...power('sleep', 'asleep')]
 }
 
-/** Evenness may take back a move of an earlier goal, and move a fellow instead. That move has the earlier reason. */
+/**
+ * Returns the piece in whose place this piece moves. Evenness may undo a move of the goal `rules`, and move another
+ * member of the group instead. That move is shown with the original reason.
+ */
 const replacedBy = ({ whys }: Board, piece: Piece): Piece | undefined =>
   whys.get(piece)?.goal === 'evenness'
     ? piece.home?.pieces.find(
@@ -78,7 +84,10 @@ const replacedBy = ({ whys }: Board, piece: Piece): Piece | undefined =>
       )
     : undefined
 
-/** Each host as the place for one VM, in the order of the snapshot. `plan` gives a VM that needs a host the first with the highest score. */
+/**
+ * Scores or refuses each host for one VM, in the order of the snapshot. `plan` gives a VM that needs a host the first
+ * host with the highest score.
+ */
 export const weigh = (snapshot: Snapshot, policy: Policy, vm: string): Verdict[] =>
   finish(weighing(snapshot, policy, vm))
 
@@ -97,7 +106,10 @@ export function* weighing(snapshot: Snapshot, policy: Policy, vm: string): Searc
   })
 }
 
-/** The hosts on which a piece would take the room for a failure. Those that are not tried count as the tried ones, if all of those do. */
+/**
+ * Returns the hosts on which the piece would use up the spare capacity for a host failure. If that holds for every host
+ * that was tried, it is assumed for the untried hosts too.
+ */
 function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
   const [guard, able] = [yield* spareGuard(board), byScore(board)(piece)]
   const needed: Host[] = []
@@ -109,7 +121,7 @@ function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
   return needed.length === SPARE_TRIES_MAX ? able : needed
 }
 
-/** For each host that is awake or has VMs. Sleeping hosts do not count as room. */
+/** Simulates the loss of each host that is awake or has VMs. Sleeping hosts do not count as spare capacity. */
 export function* losses(snapshot: Snapshot, policy: Policy): Search<Loss[]> {
   const board = yield* Board.of(snapshot, policy)
   const all: Loss[] = []

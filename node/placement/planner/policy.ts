@@ -1,17 +1,17 @@
-/** What the planner aims at, and the defaults that a site's policy changes. */
+/** The planner's goals and settings, with the defaults that a site's policy can change. */
 import { CPU_OVERCOMMIT } from '../../state/capacity.ts'
 
-/** In the order of their priority: no step gives up an earlier goal for a later one. */
+/** The goals in the order of their priority. No step gives up an earlier goal for a later goal. */
 export const GOALS = [
   /** New VMs, and those of draining and lost hosts, get a host. */
   'hosts',
   /** No VM breaks a hard rule. */
   'rules',
-  /** The VMs of any one host fit on the others. */
+  /** The VMs of any one host fit on the other hosts. */
   'spare',
   /** No host is short of CPU, memory or disk speed. */
   'load',
-  /** Soft rules and scores. */
+  /** VMs are on the hosts that their soft rules and scores prefer. */
   'preferences',
   /** Hosts that are not needed sleep. */
   'power',
@@ -22,29 +22,41 @@ export type Goal = (typeof GOALS)[number]
 
 export type Policy = {
   readonly goals: readonly Goal[]
-  /** No step takes away the room for a lost host, except one that gives a host to a VM that exists. `spare` in `goals` also makes room. */
+  /**
+   * Whether steps must preserve the spare capacity for the loss of a host. Only a step that finds a host for an
+   * existing VM may use it. `spare` in `goals` also creates that capacity.
+   */
   readonly keepsSpare: boolean
-  /** Virtual CPUs for each core. */
+  /** The number of virtual CPUs allowed for each core. */
   readonly overcommit: number
-  /** Moves in one plan. Those of the goal `hosts` count, and are made all the same. */
+  /** The most moves in one plan. Moves of the goal `hosts` count towards the limit, but are made even beyond it. */
   readonly movesMax: number
-  /** Shares of a host's capacity. Load above the first is reported, above the second it is worth moves, above the third another host. */
+  /**
+   * Three thresholds, as shares of a host's capacity. Load above `noticeAbove` is reported, load above `moveAbove`
+   * justifies moves, and load above `wakeAbove` justifies waking a host.
+   */
   readonly noticeAbove: number
   readonly moveAbove: number
   readonly wakeAbove: number
-  /** Load counts as lasting after this time. */
+  /** Load counts as sustained once it has lasted this long. */
   readonly lastsMs: number
   /** How much recorded load a snapshot should have. */
   readonly windowMs: number
-  /** What a host's disks can read and write in a second. */
+  /** The bytes that a host's disks can read and write in a second. */
   readonly diskBytesPerSecond: number
-  /** After a move a VM stays for this long, unless it needs a host. */
+  /** The cooldown after a move. A VM stays on its host for this long, unless it needs a new host. */
   readonly restMs: number
-  /** A host sleeps once the others would have sufficed for this long, and no host was woken meanwhile. */
+  /** A host sleeps once the other hosts would have sufficed for this long, and no host was woken meanwhile. */
   readonly sleepAfterMs: number
-  /** Evenness: the imbalance at which to stop. Imbalance is the deviation of the hosts' memory shares plus that of their vCPUs per core. */
+  /**
+   * The imbalance at which the goal `evenness` stops. Imbalance is the deviation of the hosts' memory shares plus that
+   * of their vCPUs per core.
+   */
   readonly tolerance: number
-  /** Evenness: if present, moves are made as long as each GiB lowers the imbalance by this much, whatever `tolerance` says. */
+  /**
+   * If present, the goal `evenness` makes moves as long as each GiB lowers the imbalance by this much, whatever
+   * `tolerance` says.
+   */
   readonly pricePerGiB?: number
 }
 

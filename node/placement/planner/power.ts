@@ -1,4 +1,4 @@
-/** The goal `power`: empties as many hosts as the others can stand in for, and puts them to sleep. */
+/** Pursues the goal `power`: empties as many hosts as the remaining hosts can replace, and puts them to sleep. */
 import type { Board } from './board.ts'
 import { byShape, fit, hasRoom, lopsidedness } from './fit.ts'
 import { Loads } from './loads.ts'
@@ -8,11 +8,14 @@ import { couldSpare, type Guard, spareGuard } from './spare.ts'
 import { pointsOf } from './ties.ts'
 import type { Search } from './work.ts'
 
-/** With up to as many hosts every set of them is considered, because one large host may keep two small ones awake. */
+/**
+ * With up to this many candidate hosts, every subset is considered, because putting one large host to sleep may keep
+ * two small hosts awake.
+ */
 const SETS_UP_TO = 8
-/** Of the time before a sleep, the other hosts may have been overloaded for this share with its VMs. */
+/** A host may sleep if its VMs would have overloaded the other hosts for at most this share of the recent past. */
 const OVERLOADED_SHARE = 0.05
-/** Failed searches for sets of one size. In a small site each single host has its turn. */
+/** The most failed searches for sets of hosts of one size. In a small site, this lets each single host be tried. */
 const FAILURES_MAX = SETS_UP_TO
 
 export function* savePower(board: Board): Search {
@@ -47,13 +50,19 @@ export function* savePower(board: Board): Search {
   }
 }
 
-/** A host that was just woken neither sleeps nor takes the place of another. */
+/**
+ * Whether a host is measured and has been awake long enough. A host that was just woken neither sleeps nor takes the
+ * VMs of a host that will sleep.
+ */
 const isSettled = ({ policy, snapshot }: Board, { given }: Host): boolean =>
   given.state === 'awake' &&
   (given.awakeMs ?? Infinity) >= policy.sleepAfterMs &&
   !(given.isUnmeasured && snapshot.stepMs !== undefined)
 
-/** The emptiest host, if it would relieve an overloaded one once a VM has rested or the budget allows a move. */
+/**
+ * Returns the emptiest host if it would relieve an overloaded host, once a VM's cooldown ends or the budget allows a
+ * move. That host stays awake.
+ */
 function wantedForLoad(board: Board, able: readonly Host[]): Host | undefined {
   const { loads, policy } = board
   const [to] = ranked(able, ({ memoryMiB }) => memoryMiB)
@@ -66,7 +75,10 @@ function wantedForLoad(board: Board, able: readonly Host[]): Host | undefined {
     : undefined
 }
 
-/** The largest sets first, and of those the one with the least to move. */
+/**
+ * Returns the sets of hosts to try for sleep: the largest sets first, and among equally large sets, the set with the
+ * least memory to move.
+ */
 function setsOf(hosts: readonly Host[]): Host[][] {
   const sets =
     hosts.length > SETS_UP_TO
@@ -108,7 +120,8 @@ function* empty(board: Board, hosts: readonly Host[], recent: Loads, guard: Guar
     !board.keepsFailing(piece, to) &&
     pointsOf(piece, to) >= pointsOf(piece, piece.host as Host)
   const isCalm = (piece: Piece, to: Host): boolean => recent.harm(piece, to) <= hoursMax
-  // With room for a failure to keep, hosts are filled evenly. Without, the fullest is filled up, so that the next one can sleep too.
+  // If spare capacity for a failure is kept, hosts are filled evenly. Otherwise the fullest host is filled up, so that
+  // another host can sleep too.
   const fullness = ({ cpus, limit, memoryMiB }: Host): number =>
     (policy.keepsSpare ? 1 : -0.1) * (memoryMiB / limit.memoryMiB + cpus / limit.cpus)
   const choices = (piece: Piece): Host[] =>

@@ -1,4 +1,7 @@
-/** The goals `load` and `preferences`: makes the move or swap that pays best, until none pays. */
+/**
+ * Pursues the goals `load` and `preferences`: makes the most profitable move or swap, until none gains more than it
+ * costs.
+ */
 import type { Board } from './board.ts'
 import { NOISE_HOURS } from './loads.ts'
 import { type Host, type Piece, ranked } from './pieces.ts'
@@ -6,7 +9,7 @@ import { type Guard, spareGuard } from './spare.ts'
 import { pointsOf } from './ties.ts'
 import type { Search } from './work.ts'
 
-/** `profit`: the gain less the cost. */
+/** A candidate move, or a swap with `back`. `profit` is the gain less the cost. */
 type Offer = {
   readonly piece: Piece
   readonly to: Host
@@ -15,17 +18,23 @@ type Offer = {
   readonly profit: number
 }
 
-/** Swaps are tried with the VMs of as many hosts, those with the least load. */
+/** Swaps are tried only with the VMs of this many hosts, the least loaded first. */
 const SWAP_HOSTS_MAX = 8
-/** What a move costs besides its bytes. */
+/** The fixed cost of a move, besides its bytes. */
 const FIXED_GIB = 4
-/** The smallest move has to save this much overload. The price grows with the root of the cost, or large disks would never move. */
+/**
+ * The hours of overload that the smallest move must save. The price grows only with the square root of the cost, or
+ * large disks would never move.
+ */
 const MOVE_HOURS = 3.5
-/** What a move has to save besides, to be worth another host. */
+/** The additional hours of overload that a move must save to justify waking a host. */
 const WAKE_HOURS = 3
 /** A preference of weight 50 is worth a move of up to 500 GiB. */
 const POINTS_PER_GIB = 0.1
-/** Of two moves that help alike, soft rules choose. */
+/**
+ * Converts the points of soft rules into hours of overload, so that soft rules decide between two moves that help
+ * equally.
+ */
 const HOURS_PER_POINT = 0.002
 
 export function* relieve(board: Board): Search {
@@ -50,7 +59,7 @@ export function* relieve(board: Board): Search {
   }
 }
 
-/** Hosts whose load lasts above the threshold for a notice, also after the steps. */
+/** Reports the hosts whose sustained load stays above `noticeAbove` even after the plan's steps. */
 export function reportLoad(board: Board): void {
   for (const host of measured(board)) {
     const reason = board.loads.strain(host, 'lasting')
@@ -128,7 +137,10 @@ export function* followPreferences(board: Board): Search {
   }
 }
 
-/** Its moves are on the trail. Of offers that differ by noise, the first one wins. */
+/**
+ * Makes the most profitable offer that is possible, and leaves its moves on the trail. Among offers that differ only by
+ * noise, the first wins.
+ */
 function* takeBest(board: Board, offers: readonly Offer[]): Search<Offer | undefined> {
   let guard: Guard | undefined
   for (const offer of ranked(offers, ({ profit }) => -Math.round(profit / NOISE_HOURS))) {

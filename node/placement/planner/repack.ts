@@ -1,19 +1,26 @@
 /**
- * Fits pieces onto hosts that have room only in sum: overfills the hosts, and then moves and swaps until nothing overflows. An overflow
- * that stays weighs more with each round, which leads out of dead ends (Morris, "The breakout method", 1993).
+ * Fits pieces onto hosts whose free capacity is enough in sum, but fragmented. It overfills the hosts, and then moves
+ * and swaps until nothing overflows. An overflow that stays weighs more with each round, which leads out of dead ends
+ * (Morris, "The breakout method", 1993).
  */
 import type { Board } from './board.ts'
 import { type Host, NO_SIZE, type Piece, ranked, SIZE_KEYS } from './pieces.ts'
 import type { Size } from './snapshot.ts'
 import type { Search } from './work.ts'
 
-/** Evaluations of one attempt. */
+/** The most evaluations for one attempt. */
 const WORK_MAX = 400_000
-/** As shares of a host: what any overflow counts at least, and what it counts to take a piece from its home. */
+/**
+ * The least penalty for any overflow, as a share of a host. MOVE_SHARE is the penalty for taking a piece from its
+ * original host.
+ */
 const OVERFLOW_MIN = 0.02
 const MOVE_SHARE = 0.02
 
-/** The moves stay on the trail, whose order does not fit: `board.route()` has to find one. */
+/**
+ * Repacks the awake hosts to fit the pieces, and leaves the moves on the trail. The moves do not fit in that order, so
+ * the caller must find an order with `board.route()`.
+ */
 export function* repack(
   board: Board,
   pieces: readonly Piece[],

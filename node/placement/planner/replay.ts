@@ -9,20 +9,23 @@ import type { Search } from './work.ts'
 const HOUR_MS = 3_600_000
 
 export type Replay = {
-  /** `index`: of the last value before the step. */
+  /** The steps that were taken. `index` is the index of the last load value before the step. */
   readonly steps: (Step & { readonly index: number })[]
   moves: number
   movedBytes: number
-  /** Of the CPU time that the VMs wanted. */
+  /** The share of the VMs' CPU demand that their hosts could not meet. */
   unmetCpuShare: number
-  /** Added up over the hosts: with more CPU wanted than there is, and asleep. */
+  /**
+   * The hours in which a host's VMs wanted more CPU than it has, summed over the hosts. `asleepHours` is summed
+   * likewise.
+   */
   overloadedHours: number
   asleepHours: number
 }
 
 type Limits = {
   readonly movesPerDay?: number
-  /** Whether steps may be taken after this value. */
+  /** Whether steps may be taken after the load value with this index. */
   readonly isOpen?: (index: number) => boolean
 }
 
@@ -74,7 +77,7 @@ export function* replaying(
 const cut = (load: Load | undefined, from: number, to: number): Load =>
   Object.fromEntries(Object.entries(load ?? {}).map(([name, values]) => [name, values.subarray(from, to)]))
 
-/** The site some time after steps were taken. */
+/** Returns the snapshot as it would be `elapsedMs` after the steps were taken. */
 export function after(snapshot: Snapshot, steps: readonly Step[], elapsedMs: number): Snapshot {
   const moves = new Map(steps.flatMap((step) => (step.kind === 'move' ? [[step.vm, step.to]] : [])))
   const powers = new Map(steps.flatMap((step) => (step.kind === 'move' ? [] : [[step.host, step.kind]])))

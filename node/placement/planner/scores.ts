@@ -1,4 +1,4 @@
-/** A host as the place for one piece: what excludes it, or its points. */
+/** Rates a host as the destination of one piece, with either a refusal or a score in points. */
 import type { Words } from '../../../protocols/phrases.ts'
 import { CAPACITY } from '../../state/capacity.ts'
 import type { Board } from './board.ts'
@@ -7,12 +7,12 @@ import { type Host, type Piece, ranked } from './pieces.ts'
 import type { Parts } from './steps.ts'
 import { pointsOf, tieAgainst, tieText } from './ties.ts'
 
-/** Of a host that has committed no memory. */
+/** The points of a host that has committed no memory. */
 const EMPTY_POINTS = 100
 const POINTS_PER_OVERLOAD_HOUR = 50
-/** A host that lacks 10 GiB less may be 10 % fuller. */
+/** The penalty for each GiB that a move sends. A host that needs 10 GiB less data may be 10 % fuller. */
 const POINTS_PER_GIB = 1
-/** So that failures count for small VMs too. */
+/** The fixed cost of a move. Earlier failures multiply the cost, so this makes them count for small VMs too. */
 const FIXED_GIB = 8
 
 export function partsOf(board: Board, piece: Piece, host: Host): Parts {

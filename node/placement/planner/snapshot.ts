@@ -1,60 +1,75 @@
-/** What the planner knows of a site: plain values, without a clock, a spec or a log. Hosts and VMs are referred to by id. */
+/**
+ * The planner's input, a snapshot of a site: plain values, without a clock, a spec or a log. Hosts and VMs are referred
+ * to by id.
+ */
 import type { Words } from '../../../protocols/phrases.ts'
 
 export type Size = { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }
 
 export type HostState =
   | 'awake'
-  /** It takes no VM, and its VMs stay: it is unreachable, on its way to or from sleep, or drained without `--move-vms`. */
+  /**
+   * The host takes no VM, and its VMs stay: it is unreachable, on its way to or from sleep, or drained without
+   * `--move-vms`.
+   */
   | 'closed'
-  /** Its VMs have to move away. */
+  /** The host's VMs must move away. */
   | 'draining'
-  /** Its VMs have to start elsewhere, as in a failover. */
+  /** The host's VMs must start elsewhere, as in a failover. */
   | 'lost'
-  /** A step may wake it. One that no step may wake is `closed`. */
+  /** The host sleeps, and a step may wake it. A sleeping host that no step may wake is `closed`. */
   | 'asleep'
 
 export type SnapshotHost = {
   readonly id: string
   readonly name: string
   readonly state: HostState
-  /** Why it takes no VM, unless it is awake. */
+  /** The reason why the host takes no VM, if it is not `awake`. */
   readonly why?: Words
-  /** `cpus` are cores. */
+  /** The host's capacity. `cpus` counts cores. */
   readonly capacity: Size
-  /** Committed to what is not in the snapshot's VMs: reservations, and the ends of moves in progress. */
+  /** The resources that are committed besides the snapshot's VMs: to reservations, and to the ends of moves in progress. */
   readonly held?: Size
-  /** What the `by` of a tie can name besides `host`: its labels, and `site`. Hosts without the label count as one place. */
+  /**
+   * The host's labels and `site`, which the `by` of a tie can name besides `host`. All hosts that lack a label count as
+   * having the same value.
+   */
   readonly labels?: Readonly<Record<string, string>>
-  /** A step may put it to sleep. */
+  /** Whether a step may put the host to sleep. */
   readonly maySleep?: boolean
-  /** Since it was last woken. Absent: long ago. */
+  /** The time since the host was last woken; absent if that was long ago. */
   readonly awakeMs?: number
-  /** Its recent load is unknown, so it takes part in no move for load. */
+  /** Whether the host's recent load is unknown. Such a host takes part in no move that balances load. */
   readonly isUnmeasured?: boolean
 }
 
-/** A rule between the VMs that have a tie of the same kind, group and `by`. Where they differ, the strictest terms hold for all. */
+/**
+ * An affinity or anti-affinity rule between the VMs that have a tie of the same kind, group and `by`. Where their ties
+ * differ, the strictest settings hold for all.
+ */
 export type Tie = {
   readonly kind: 'apart' | 'together'
   readonly group: string
-  /** `host`, or a key of the hosts' labels. */
+  /** The unit in which the VMs stay apart or together: `host`, or a key of the hosts' labels. */
   readonly by: string
-  /** Of `apart`: VMs in one place; 1 when absent. */
+  /** For `apart`, the most VMs that may share a host or label value. The default is 1. */
   readonly max?: number
-  /** In points. It makes the tie soft. */
+  /** The tie's weight in points. A tie with a weight is soft. */
   readonly weight?: number
-  /** A VM of a lost host may break it. */
+  /** Whether a VM of a lost host may break the tie. */
   readonly yieldsToFailover?: boolean
 }
 
-/** One value for each step, the newest last; 0 where nothing is known. All series of a snapshot have the same length. */
+/**
+ * The recorded load of a VM, with one value for each time step, the newest last; 0 where nothing is known. All series
+ * of a snapshot have the same length.
+ */
 export type Load = {
-  /** Cores that it used or waited for. */
+  /** The cores that the VM used or waited for. */
   readonly cpu?: Float32Array
-  /** MiB in use. */
+  /** The memory in use, in MiB. */
   readonly memory?: Float32Array
-  /** Bytes read and written in a second. */
+  /** The bytes read and written per second. */
   readonly disk?: Float32Array
 }
 
@@ -62,40 +77,49 @@ export type SnapshotVm = {
   readonly id: string
   readonly name: string
   readonly size: Size
-  /** Absent: it needs one. */
+  /** The VM's host; absent if the VM needs a host. */
   readonly host?: string
-  /** Why a host cannot take it, whatever else runs there. If its own host is among them, it breaks a rule. */
+  /**
+   * For each host that cannot take the VM whatever else runs there, the reason. If the VM's own host is listed, the VM
+   * breaks a rule.
+   */
   readonly refusals?: ReadonlyMap<string, Words>
-  /** Points by host; higher is better, and 100 outweigh the difference between an empty and a full host. */
+  /**
+   * The VM's points for each host. Higher is better, and 100 points outweigh the difference between an empty and a full
+   * host.
+   */
   readonly scores?: ReadonlyMap<string, number>
-  /** Hosts to which it moves only if it may not stay where it is. */
+  /** The hosts to which the VM moves only if it may not stay where it is. */
   readonly lastResorts?: readonly string[]
   readonly ties?: readonly Tie[]
-  /** Why no step may move it, such as `is pinned`. */
+  /** The reason why no step may move the VM, such as `is pinned`. */
   readonly stays?: string
-  /** It moves only off a draining or lost host, for instance because a move would restart its guest. */
+  /** Whether the VM moves only off a draining or lost host, for instance because a move would restart its guest. */
   readonly movesOnlyIfForced?: boolean
-  /** No room is kept for it: it stays down when its host is lost. */
+  /** Whether the VM needs no spare capacity, because it stays down when its host is lost. */
   readonly needsNoSpare?: boolean
-  /** Its synchronous copy, and what that takes there. The VM takes this room over when it goes to that host. */
+  /**
+   * The host of the VM's synchronous copy, and the resources that the copy takes there. The VM takes them over if it
+   * moves to that host.
+   */
   readonly standby?: { readonly host: string; readonly size: Size }
-  /** What a move would send; its memory when absent. */
+  /** The bytes that a move would send. The default is the size of the VM's memory. */
   readonly moveBytes?: number
-  /** The same for hosts that hold a part of its data. */
+  /** The bytes that a move would send to each host that already holds a part of the VM's data. */
   readonly moveBytesTo?: ReadonlyMap<string, number>
-  /** Moves that have failed lately, by destination. */
+  /** The number of the VM's recent failed moves, by destination. */
   readonly failures?: ReadonlyMap<string, number>
-  /** Since its last move. Absent: long ago. */
+  /** The time since the VM's last move; absent if that was long ago. */
   readonly restedMs?: number
   readonly load?: Load
 }
 
 export type Snapshot = {
-  /** Of two equal hosts the earlier one is chosen. */
+  /** The site's hosts. Of two equally good hosts, the planner chooses the earlier in this list. */
   readonly hosts: readonly SnapshotHost[]
   readonly vms: readonly SnapshotVm[]
-  /** Time that one value of a load covers. Without it, load is not judged. */
+  /** The time that one load value covers. If it is absent, load is not judged. */
   readonly stepMs?: number
-  /** Hosts that have to stay awake, for votes and copies; 1 when absent. */
+  /** The number of hosts that must stay awake for Raft votes and synchronous copies. The default is 1. */
   readonly awakeMin?: number
 }

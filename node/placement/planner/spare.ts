@@ -1,11 +1,14 @@
-/** Room for a failure: whether the VMs of each host would fit on the others under the hard rules, and the steps that make them fit. */
+/**
+ * Checks the spare capacity for a host failure: whether each host's VMs would fit on the other hosts under the hard
+ * rules. It also finds the steps that make them fit.
+ */
 import type { Board } from './board.ts'
 import { byShape, fit, fitMost, hasRoom } from './fit.ts'
 import { type Host, type Piece, ranked, sum, total } from './pieces.ts'
 import type { Loss } from './steps.ts'
 import type { Search } from './work.ts'
 
-/** Moves that together make room for the loss of one host. */
+/** The most moves that are combined to free capacity for the loss of one host. */
 const MOVES_MAX = 4
 
 export function* lossOf(board: Board, host: Host): Search<Loss> {
@@ -34,7 +37,10 @@ export function* lossOf(board: Board, host: Host): Search<Loss> {
 const protectedOn = ({ pieces }: Host): Piece[] =>
   pieces.filter(({ vms }) => vms.some(({ needsNoSpare }) => !needsNoSpare))
 
-/** The MiB of VMs that would find no host, added up over the loss of each host. It stops counting above `enough`. */
+/**
+ * Returns the memory in MiB of the VMs that would find no host, added up over the loss of each host. It stops counting
+ * above `enough`.
+ */
 function* shortfall(board: Board, enough = Infinity): Search<number> {
   let missingMiB = 0
   for (const host of board.hostsThatAre('awake'))
@@ -42,7 +48,10 @@ function* shortfall(board: Board, enough = Infinity): Search<number> {
   return missingMiB
 }
 
-/** Tells whether what is being tried leaves as much room for a failure as there was when the guard was made. */
+/**
+ * Tells whether the moves being tried leave as much spare capacity for a host failure as there was when the guard was
+ * made.
+ */
 export type Guard = () => Search<boolean>
 
 export function* spareGuard(board: Board): Search<Guard> {
@@ -52,7 +61,7 @@ export function* spareGuard(board: Board): Search<Guard> {
   }
 }
 
-/** The goal `spare`. */
+/** Pursues the goal `spare`: moves VMs or wakes hosts until the site can lose any one host. */
 export function* makeSpare(board: Board): Search {
   const short: Host[] = []
   for (const host of board.hostsThatAre('awake')) {
@@ -73,7 +82,10 @@ function* stillShort(board: Board, hosts: readonly Host[]): Search<Host[]> {
   return short
 }
 
-/** Clears a gap on one other host, by moving its cheapest pieces away. The moves stay on the trail only if the loss is survived then. */
+/**
+ * Frees capacity on one other host by moving its smallest pieces away. The moves stay on the trail only if all VMs of
+ * `lost` then fit on other hosts.
+ */
 function* shuffle(board: Board, lost: Host): Search<boolean> {
   lost.state = 'lost'
   const isPossible = hasRoom(board, protectedOn(lost))
@@ -86,7 +98,7 @@ function* shuffle(board: Board, lost: Host): Search<boolean> {
       host.pieces.filter((piece) => board.isFree(piece)),
       ({ size }) => size.memoryMiB,
     )
-    // Each piece alone, and then with the next smaller ones.
+    // Try each piece alone, and then runs of pieces that are adjacent in size.
     for (let count = 1; count <= MOVES_MAX; count++)
       for (let first = 0; first + count <= free.length && !board.work.isSpent; first++) {
         const choices = (piece: Piece): Host[] =>
@@ -115,7 +127,10 @@ function* wakeFor(board: Board, lost: Host, stranded: number): Search {
   }
 }
 
-/** By sums: whether the awake hosts could still lose their largest. It saves searches that cannot succeed. */
+/**
+ * Whether the summed capacity of the awake hosts would suffice without the largest host. This quick test saves searches
+ * that cannot succeed.
+ */
 export function couldSpare(board: Board): boolean {
   const awake = board.hostsThatAre('awake')
   const needed = total(

@@ -1,4 +1,7 @@
-/** What the planner answers. Reasons are codes with names and numbers; `reasonText` makes the sentence where it is shown. */
+/**
+ * The types of the planner's results. Reasons are codes with names and numbers; `reasonText` makes the sentence where
+ * it is shown.
+ */
 import type { Words } from '../../../protocols/phrases.ts'
 import type { Goal } from './policy.ts'
 import type { Load, Size } from './snapshot.ts'
@@ -25,7 +28,7 @@ export type Reason =
 export type Step = {
   readonly goal: Goal
   readonly reason: Reason
-  /** In the unit of its goal (`GAIN_UNITS`). Steps that only work together share their gain equally. */
+  /** The step's benefit, in the unit of its goal (`GAIN_UNITS`). Steps that only work together share their gain equally. */
   readonly gain: number
   readonly costBytes: number
 } & (
@@ -33,7 +36,7 @@ export type Step = {
   | { readonly kind: 'sleep' | 'wake'; readonly host: string }
 )
 
-/** What is still wrong after the steps. `vm` and `host` are ids. */
+/** A problem that remains after the steps. `vm` and `host` are ids. */
 export type Unmet = {
   readonly goal: Goal
   readonly reason: Reason
@@ -41,12 +44,12 @@ export type Unmet = {
   readonly host?: string
 }
 
-/** Each step fits once those before it are done. */
+/** The planner's result. Each step fits once the steps before it are done. */
 export type Plan = { readonly steps: readonly Step[]; readonly unmet: readonly Unmet[] }
 
 export type Parts = Readonly<Record<'memory' | 'rules' | 'load' | 'cost', number>>
 
-/** A host as a place for one VM. The score is in points, and the sum of its parts. */
+/** The rating of a host for one VM: a refusal, or a score in points that is the sum of its parts. */
 export type Verdict = { readonly host: string } & (
   | { readonly refusal: Words }
   | {
@@ -56,7 +59,7 @@ export type Verdict = { readonly host: string } & (
     }
 )
 
-/** The loss of one host: where its VMs would go, those for which no host was found, and their size. */
+/** The simulated loss of one host: where its VMs would go, the VMs for which no host was found, and their total size. */
 export type Loss = {
   readonly host: string
   readonly placed: ReadonlyMap<string, string>

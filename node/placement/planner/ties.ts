@@ -1,8 +1,8 @@
-/** What `apart` and `together` mean for one piece on one host, given where the other members are. */
+/** Evaluates the ties `apart` and `together` for one piece on one host, given where the group's other members are. */
 import { listed } from '../../base/text.ts'
 import { type Group, type Host, type Piece, placeOf, sum } from './pieces.ts'
 
-/** The hard tie that keeps a piece from moving to a host. */
+/** Returns the hard tie that keeps a piece from moving to a host, if any. */
 export function tieAgainst(piece: Piece, to: Host): Group | undefined {
   const from = piece.host
   for (const group of piece.hard) {
@@ -12,7 +12,7 @@ export function tieAgainst(piece: Piece, to: Host): Group | undefined {
       continue
     }
     if (!isBroken(group, piece, to)) continue
-    // A group that is split already may come closer.
+    // If a `together` group is already split, a piece may move to where more of its members are.
     const left =
       from === undefined || placeOf(from, group.by) === placeOf(to, group.by) ? 0 : others(group, piece, from)
     if (others(group, piece, to) <= left) return group
@@ -25,7 +25,10 @@ export const isBroken = (group: Group, piece: Piece, host: Host): boolean =>
     ? others(group, piece, host) + ownIn(group, piece) > group.max
     : others(group, piece, host) < others(group, piece)
 
-/** Scores and soft ties. A yielding tie counts too, so that a failover breaks it last. */
+/**
+ * Returns a piece's points on a host from its scores and soft ties. A hard tie that yields to a failover counts too, so
+ * that a failover breaks it only as a last resort.
+ */
 export function pointsOf(piece: Piece, host: Host): number {
   let points = 0
   for (const { scores } of piece.vms) points += scores?.get(host.given.id) ?? 0
@@ -39,10 +42,10 @@ export function pointsOf(piece: Piece, host: Host): number {
   return points - sum(piece.hard, (group) => (isBroken(group, piece, host) ? BROKEN_POINTS : 0))
 }
 
-/** More than all weights of a spec together. */
+/** The penalty for breaking a hard tie in a failover. It exceeds all weights of a spec together. */
 const BROKEN_POINTS = 10_000
 
-/** Follows the name of the host. */
+/** Describes how a piece breaks a tie on a host. The text is meant to follow the host's name. */
 export function tieText(group: Group, piece: Piece, host: Host): string {
   const { by, kind, max } = group
   const inTheWay = group.members.filter(
@@ -57,7 +60,10 @@ export function tieText(group: Group, piece: Piece, host: Host): string {
 
 const ownIn = ({ members }: Group, piece: Piece): number => sum(members, (each) => Number(each === piece))
 
-/** The other members in the place of a host, or anywhere. */
+/**
+ * Counts the group's other members that share the host or its value of the label `by`. Without `host`, counts them
+ * wherever they are.
+ */
 function others(group: Group, piece: Piece, host?: Host): number {
   let count = 0
   for (const each of group.members)
@@ -66,7 +72,10 @@ function others(group: Group, piece: Piece, host?: Host): number {
   return count
 }
 
-/** Members that all have to leave their hosts do not hold each other back. One on a lost host does not run. */
+/**
+ * Whether a member counts for a tie. Members of `together` that must all leave their hosts do not hold each other back.
+ * A member on a lost host does not run, so it never counts.
+ */
 const counts = ({ kind }: Group, { host, stays }: Piece, asking: Piece): boolean =>
   host !== undefined &&
   host.state !== 'lost' &&

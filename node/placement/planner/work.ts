@@ -1,11 +1,14 @@
-/** Bounds a search by evaluations and never by time, so that the same snapshot gives the same plan on every machine. */
+/**
+ * Bounds a search by a count of evaluations and never by time, so that the same snapshot gives the same plan on every
+ * machine.
+ */
 
-/** Yields where the event loop may have a turn. */
+/** A computation that yields wherever the event loop may have a turn. */
 export type Search<T = void> = Generator<void, T>
 
-/** Evaluations between two pauses: a few ms, also before the code is compiled. */
+/** The evaluations between two pauses. They take a few ms, even before V8 has compiled the code. */
 const SLICE = 5_000
-/** Evaluations for each goal: about a second. What is left is mended by the next plan. */
+/** The budget of evaluations for each goal, about a second of work. The next plan fixes the problems that remain. */
 const GOAL_MAX = 20_000_000
 
 export class Work {
@@ -32,7 +35,7 @@ export class Work {
     return true
   }
 
-  /** One of at least one item, by a fixed sequence (Park and Miller). */
+  /** Picks an item of a non-empty list, by a fixed pseudo-random sequence (Park and Miller). */
   pick<T>(items: readonly T[]): T {
     this.#seed = (this.#seed * 48_271) % 2_147_483_647
     return items[this.#seed % items.length] as T

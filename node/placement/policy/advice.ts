@@ -1,4 +1,7 @@
-/** A plan of the planner as a site's log keeps it: first as the leader's advice, then as the steps of a job. Pure. */
+/**
+ * Converts a plan into the forms that a site's log stores: first the leader's advice, then the steps of a job. The
+ * functions are pure.
+ */
 import { hash } from 'node:crypto'
 import { REASON_LENGTH_MAX } from '../../../protocols/limits.ts'
 import type { Step } from '../../state/plans.ts'
@@ -30,14 +33,17 @@ export function advisedSteps({ hosts, vms }: Snapshot, { steps }: Plan): Advised
 
 const digestOf = (value: unknown): string => hash('sha256', JSON.stringify(value)).slice(0, 10)
 
-/** What an operator accepts: these steps in this order. Empty without steps. */
+/** Returns the id by which an operator accepts exactly these steps in this order. It is empty if there are no steps. */
 export const idOf = (steps: readonly AdvisedStep[] = []): string =>
   steps.length === 0 ? '' : digestOf(steps.map(({ from, kind, subject, to }) => [kind, subject, from, to]))
 
-/** A reason without what changes with each measurement. */
+/** Returns a reason without the load figure, which changes with each measurement. */
 export const causeOf = (why: string): string => why.replace(/ (need|have needed up to) \d+ %/, '')
 
-/** The same for two plans that mend the same in the same site, although noise in the load makes them choose other VMs. */
+/**
+ * Returns a fingerprint of the problems that a plan fixes. It is equal for two plans in an unchanged site, even if
+ * noise in the load makes them choose different VMs.
+ */
 export function causesOf({ hosts, vms }: Snapshot, steps: readonly AdvisedStep[]): string {
   if (steps.length === 0) return 'none'
   const ofLoad = new Set(steps.filter(({ goal }) => goal === 'load').map(({ why }) => causeOf(why)))
@@ -63,7 +69,7 @@ export const movesIn = (steps: readonly { readonly kind: string }[]): number =>
   steps.filter(({ kind }) => kind === 'move').length
 
 type Move = Pick<AdvisedStep, 'from' | 'to' | 'why'>
-/** Such moves work only together, as those of VMs that stay on one host. */
+/** Whether two moves work only together, like the moves of VMs that must share a host. */
 export const areOne = (a: Move, b: Move): boolean =>
   a.to !== undefined && a.from === b.from && a.to === b.to && a.why === b.why
 
@@ -85,7 +91,7 @@ export const jobSteps = (steps: readonly AdvisedStep[]): Step[] =>
     return { kind, subject, name, typed: name, needs: [], waits: true, planned, state: 'pending', job: '' }
   })
 
-/** `move web from quay to dock, because …` */
+/** Describes a step, such as `move web from quay to dock, because …`. */
 export function stepText(
   { hosts }: Pick<SiteState, 'hosts'>,
   { from = '', kind, name, to = '', why }: Move & Pick<AdvisedStep, 'kind' | 'name'>,
@@ -96,7 +102,10 @@ export function stepText(
   return `${what}, because ${why}`
 }
 
-/** For the problems of any site. `accept`: the id of the steps, if they wait for an operator. */
+/**
+ * A summary of a site's advice, which any site can show among its problems. `accept` is the id of the steps, if they
+ * wait for an operator.
+ */
 export type Recommendation = { steps: number; first: string; accept: string; held: string }
 
 export function recommendationOf(

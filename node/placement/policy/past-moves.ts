@@ -1,4 +1,7 @@
-/** What the logs say of earlier moves: rest times, failures and the budget. Pure. A move's time is that of its id, by its source's clock. */
+/**
+ * Derives cooldowns, failures and the remaining budget from the earlier moves in the Raft logs. The functions are pure.
+ * A move's time is the time in its id, by its source's clock.
+ */
 import { backoffMs } from '../../base/tasks.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import type { MeshState } from '../../state/mesh.ts'
@@ -8,13 +11,13 @@ import type { SnapshotVm } from '../planner/snapshot.ts'
 import { movesIn } from './advice.ts'
 import { policyOf } from './site-policy.ts'
 
-/** For which a move counts against the budget, and a failure against its destination. */
+/** The time for which a move counts against the budget, and a failure against its destination. */
 const DAY_MS = 86_400_000
 const PAUSE_MS_MAX = DAY_MS / 4
 
 const msOf = (id: string): number => Date.parse(timeOfUlid(id))
 
-/** The oldest first. */
+/** Returns the plans that are running or have ended in the last 24 hours, the oldest first. */
 const plansOfDay = ({ plans = {} }: SiteState, nowMs: number): Plan[] =>
   Object.values(plans)
     .filter(({ endedMs = nowMs }) => nowMs - endedMs < DAY_MS)
@@ -33,7 +36,7 @@ export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: 
       arrival?.state === 'taken' ? msOf(arrival.m) : -Infinity,
       ...own.flatMap(({ plan, step }) => (step.state === 'done' ? (plan.endedMs ?? nowMs) : [])),
     )
-    // A step that was refused has left no mark on the VM.
+    // A step that was refused is missing from the VM's `failedMoves`, so it is counted from the plan.
     const refused = own.filter(
       ({ step }) => step.state === 'failed' && !failedMoves.some(({ m }) => m === step.job),
     )
@@ -47,7 +50,7 @@ export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: 
     return {
       ...(isQueued && { stays: 'is about to move' }),
       ...vm,
-      // A time far ahead is that of a wrong clock.
+      // A time far in the future comes from a wrong clock, and is ignored.
       ...(movedMs > 0 && movedMs - nowMs < DAY_MS && { restedMs: Math.max(0, nowMs - movedMs) }),
       ...(failures.size > 0 && { failures }),
     }
@@ -61,7 +64,10 @@ export function movesLeft(site: SiteState, nowMs: number): number {
   return Math.max(0, policyOf(site).movesPerDay - movesIn(tried))
 }
 
-/** The job after whose failure or cancel automatic steps pause: twice as long after each one in a row, or until the policy changes. */
+/**
+ * Returns the failed or cancelled job because of which automatic steps are paused. The pause doubles with each such job
+ * in a row, and ends when the policy changes.
+ */
 export function pausedBy(site: SiteState, nowMs: number): string | undefined {
   const { version = 0 } = site.policies?.at(-1) ?? {}
   const plans = plansOfDay(site, nowMs).filter(({ policy }) => policy === version)

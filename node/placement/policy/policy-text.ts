@@ -1,10 +1,10 @@
-/** Reads the file of a policy, also as `policy show -o yaml` prints it. A fault is returned with its line, column and key. */
+/** Parses a policy file, or the output of `policy show -o yaml`. An error is returned with its line, column and key. */
 import { z } from 'zod'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { parseYaml } from '../../base/config/yaml.ts'
 import { type WrittenPolicy, writtenPolicy } from './schema.ts'
 
-/** A week of prices with a comment for each hour fits. */
+/** The size limit of a policy file: enough for a week of prices with a comment for each hour. */
 export const POLICY_FILE_BYTES_MAX = 64 * 1024
 
 const SYNONYMS = {
@@ -26,7 +26,7 @@ export const parsePolicy = (text: string | Uint8Array, file: string): Outcome<Wr
     file,
     text,
     bytesMax: POLICY_FILE_BYTES_MAX,
-    // A program that failed in a pipe must not reset the policy.
+    // Empty input is refused, so that a program that failed in a pipe does not reset the policy.
     schema: z.preprocess((value, context) => {
       if (value === null) context.addIssue('has no key; the default policy is: mode: recommend')
       return value

@@ -1,18 +1,21 @@
-/** What the administrator's program reads and answers (`placement.command`), and what its answer changes in a snapshot. Pure. */
+/**
+ * Defines the input and output of the administrator's placement program (`placement.command`), and applies its output
+ * to a snapshot. The functions are pure.
+ */
 import { z } from 'zod'
 import { clean } from '../../base/text.ts'
 import type { Snapshot, SnapshotVm } from '../planner/snapshot.ts'
 
-/** `vm create` waits for it, and has two seconds in all. */
+/** The timeout of the program. `vm create` waits for the program, and has two seconds in total. */
 export const PROGRAM_MS = 1_000
-/** Some thousand entries, which are checked within a few ms. */
+/** The size limit of the program's output: a few thousand entries, which are validated within a few ms. */
 export const PROGRAM_BYTES_MAX = 256 * 1024
 
-/** Port. `done` is called once: with the program's standard output, or with how it has failed. */
+/** The port that runs the program. It calls `done` once, with the program's standard output or with its failure. */
 export type PlacementProgram = (input: string, done: (result: ProgramResult) => void) => void
 export type ProgramResult = { output: string } | { fault: string }
 
-/** By names. Without `vm` it holds for all VMs. */
+/** The names of the host and VM that an entry is about. An entry without `vm` applies to all VMs. */
 const place = { host: z.string(), vm: z.string().optional() }
 const answer = z.strictObject({
   scores: z.array(z.strictObject({ ...place, points: z.number().min(-1_000).max(1_000) })).default([]),
@@ -35,7 +38,7 @@ export function inputOf(site: string, { hosts, vms }: Snapshot): string {
   })}\n`
 }
 
-/** A text says what is wrong with the output. */
+/** Parses the program's output. Returns a string that describes the error if the output is invalid. */
 export function opinionIn(output: string): Opinion | string {
   try {
     const { data, error } = answer.safeParse(JSON.parse(output.trim() || '{}'))
@@ -46,7 +49,10 @@ export function opinionIn(output: string): Opinion | string {
   }
 }
 
-/** A veto keeps a VM from coming to a host, and sends none away. Unknown names are ignored: a VM may have been deleted. */
+/**
+ * Returns a function that adds the program's scores and vetoes to a VM. A veto keeps a VM from coming to a host, but
+ * never moves it away. Unknown names are ignored, because a VM may have been deleted.
+ */
 export function applying(
   { scores, vetoes }: Opinion,
   hosts: readonly { readonly id: string; readonly name: string }[],

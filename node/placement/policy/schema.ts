@@ -1,6 +1,6 @@
 /**
- * The keys of a site's policy, as operators write them; docs/reference/policy.md is printed from it. The log holds only the keys that were written, so
- * the others follow the defaults of the running version (site-policy.ts).
+ * The keys of a site's policy, as operators write them; docs/reference/policy.md is printed from it. The log holds only
+ * the keys that were written, so the other keys follow the defaults of the running version (site-policy.ts).
  */
 import { z } from 'zod'
 import { parseHours, parseRate } from '../../../protocols/rate/schedule.ts'
@@ -8,12 +8,12 @@ import { parseSpan } from '../../vm/protection.ts'
 import { DEFAULT_POLICY } from '../planner/policy.ts'
 
 export const MODES = ['recommend', 'confirm', 'auto'] as const
-/** The log has to keep the plans of a day: they are what the budget counts. */
+/** The largest daily budget of moves. The budget is counted from a day's plans, so the log must keep all of them. */
 const MOVES_PER_DAY_MAX = 1_000
 
 export const msOf = (text: string): number => parseSpan(text)?.ms ?? Number.NaN
 
-/** `80%`, `80` and `0.8` are the same. */
+/** Parses a share. `80%`, `80` and `0.8` mean the same. */
 function shareOf(text: string): number {
   const [, digits, sign] = /^(\d{1,3}(?:\.\d{1,4})?)\s?(%?)$/.exec(text.trim()) ?? []
   return Number(digits) / (sign === '' && Number(digits) <= 2 ? 1 : 100)
@@ -32,7 +32,7 @@ const share = text(
   (typed) => shareOf(typed) >= 0.01 && shareOf(typed) <= 2,
   'a share from 1% to 200%: 80%',
 ).meta({ title: '1% to 200%' })
-/** YAML 1.2 reads these as text. */
+/** The accepted spellings of booleans. YAML 1.2 reads words such as `yes` and `on` as text. */
 const SWITCHES: Readonly<Record<string, boolean>> = {
   yes: true,
   on: true,
@@ -55,7 +55,10 @@ const toggle = z
 
 type Thresholds = Partial<Record<'notice' | 'move' | 'wake', string | undefined>>
 
-/** One that is not written gives way to those that are. */
+/**
+ * Returns the three load thresholds. The default of an unwritten threshold is adjusted to stay in order with the
+ * written thresholds.
+ */
 export function thresholdsOf(written: Thresholds = {}): Record<`${keyof Thresholds}Above`, number> {
   const [notice, move, wake] = [written.notice, written.move, written.wake].map((each) =>
     each === undefined ? undefined : shareOf(each),

@@ -1,4 +1,7 @@
-/** The policy in force at a site: what was written (schema.ts), with defaults, and in the planner's terms. */
+/**
+ * Computes the policy in force at a site: the written keys (schema.ts), completed with defaults and converted to the
+ * planner's settings.
+ */
 import { isActive, parseHours, parseRate, type WallTime } from '../../../protocols/rate/schedule.ts'
 import { derived } from '../../state/mesh-index.ts'
 import type { SiteState } from '../../state/site.ts'
@@ -15,18 +18,24 @@ export type SitePolicy = {
   readonly movesPerDay: number
   readonly hours: string
   readonly prices: Prices | undefined
-  /** Time that one value of load covers, and the time between two rounds of the leader. */
+  /** The time that one load value covers, which is also the time between two planning rounds of the leader. */
   readonly stepMs: number
   readonly planner: Policy
 }
 
-/** A busy site of 40 VMs needs about one a day; emptying a host for its sleep needs a dozen. */
+/**
+ * The default budget of moves. A busy site of 40 VMs needs about one move a day; emptying a host for its sleep needs a
+ * dozen.
+ */
 const MOVES_PER_DAY = 24
 /** The steps of the two finer tiers of the history (node/rpc/history-tiers.ts). */
 const [STEP_MS_MIN, STEP_MS_MAX] = [10_000, 300_000]
-/** Of one series: the planner's work grows with it. */
+/** The most values in one load series. The planner's work grows with this number. */
 const VALUES_MAX = 288
-/** An operator who wants load judged this quickly does not want to wait a day for the rest: delays default to a multiple of `lasts`. */
+/**
+ * If `lasts` is below `belowMs`, the other delays default to a multiple of `lasts`. An operator who wants load judged
+ * so quickly does not want long delays elsewhere.
+ */
 const QUICK = { belowMs: 300_000, times: 4 }
 const CHEAPEST_HOURS = 6
 
@@ -50,7 +59,7 @@ export function resolved(written: WrittenPolicy): SitePolicy {
   const lastsMs = lasts ?? Math.min(DEFAULT_POLICY.lastsMs, window ?? Infinity)
   const quickMs = lastsMs < QUICK.belowMs ? QUICK.times * lastsMs : undefined
   const sleepAfterMs = sleepAfter ?? quickMs ?? DEFAULT_POLICY.sleepAfterMs
-  // Each of these times has two values if it can, and fits into a series in any case.
+  // Choose the step so that each judged period has at least two values if possible, and always fits into one series.
   const judged = sleep ? [lastsMs, sleepAfterMs] : [lastsMs]
   const steps = Math.max(
     Math.floor(Math.min(...judged) / 2 / STEP_MS_MIN),
@@ -72,7 +81,10 @@ export function resolved(written: WrittenPolicy): SitePolicy {
   return { mode, spare, sleep, coldMoves, movesPerDay, hours, prices, stepMs, planner }
 }
 
-/** Keys of a later version are left out. What cannot be read at all is the default, which only recommends. */
+/**
+ * Parses a stored policy, leaving out keys of a later release. An unreadable policy becomes the default policy, which
+ * only recommends.
+ */
 export function writtenOf(stored = '{}'): WrittenPolicy {
   try {
     return policyKeys.strip().parse(JSON.parse(stored))
@@ -87,7 +99,7 @@ const ofVersion = derived(({ text }: { readonly text: string }) => resolved(writ
 export const policyOf = ({ policies }: Pick<SiteState, 'policies'>): SitePolicy =>
   ofVersion(policies?.at(-1) ?? NONE)
 
-/** Every key, as an operator would write it. */
+/** Returns the policy with every key, as an operator would write it. */
 export function spelledOut({
   coldMoves,
   hours,
@@ -123,7 +135,7 @@ export function spelledOut({
 const spanText = (ms: number): string =>
   ms % 3_600_000 === 0 ? `${ms / 3_600_000}h` : ms % 60_000 === 0 ? `${ms / 60_000}m` : `${ms / 1_000}s`
 
-/** `at`: in the site's time zone. A table of a week begins on Monday. */
+/** Returns the price at a time in the site's time zone. A weekly table begins on Monday. */
 export const priceAt = ({ hourly }: Prices, { day, minute }: WallTime): number =>
   hourly[(((day + 6) % 7) * 24 + Math.floor(minute / 60)) % hourly.length] ?? 0
 
@@ -136,6 +148,6 @@ export function isOpen({ hours, prices }: SitePolicy, at: () => WallTime): boole
   const today = Array.from({ length: 24 }, (_, hour) => priceAt(prices, { day: now.day, minute: hour * 60 }))
   const price = priceAt(prices, now)
   const cheaper = today.filter((each) => each < price).length
-  // A tariff with four cheap hours does not open the other twenty.
+  // The day's highest price does not count as cheap, so a tariff with four cheap hours does not open the other twenty.
   return cheaper === 0 || (cheaper < CHEAPEST_HOURS && price < Math.max(...today))
 }

@@ -1,6 +1,7 @@
 /**
- * Chooses between sites. Digests may be minutes old, so they only decide which sites are asked. Each of those offers one host, and the
- * planner weighs the offered hosts as if they were one site. The chosen site's log has the last word.
+ * Chooses a site for a VM. Digests may be minutes old, so they only decide which sites are asked. Each asked site
+ * offers one host, and the planner weighs the offered hosts as if they were one site. The chosen site's Raft group
+ * makes the final decision.
  */
 import { compare } from '../../base/collections.ts'
 import { weigh } from '../planner/plan.ts'
@@ -13,11 +14,11 @@ export type Candidate = {
   readonly id: string
   readonly name: string
   readonly isOwn: boolean
-  /** The VM's data would cross a line that is paid by the byte. */
+  /** Whether the VM's data would cross a metered link. */
   readonly isMetered: boolean
-  /** By its digest. */
+  /** The site's free memory according to its digest. */
   readonly freeMiB: number
-  /** Of the VM's preferences for sites. */
+  /** The site's points from the VM's preferences for sites. */
   readonly points: number
 }
 
@@ -26,10 +27,10 @@ export type Offer = {
   readonly host: string
   readonly capacity: Size
   readonly held: Size
-  /** Of the VM's preferences. */
+  /** The offered host's points from the VM's preferences. */
   readonly points: number
   readonly price?: MeanPrice | undefined
-  /** The time for which a move, or the download of its images, fills the link. */
+  /** The time for which the VM's move, or the download of its images, fills the link. */
   readonly seconds: number
 }
 
@@ -38,14 +39,20 @@ export type Scored = {
   readonly parts: Record<'memory' | 'rules' | 'price' | 'cost', number>
 }
 
-/** Each costs a dial and three requests over a slow link, and an operator waits. */
+/**
+ * The number of sites that are asked in the first round. Each costs a dial and three requests over a slow link, while
+ * an operator waits.
+ */
 const SITES_AT_ONCE = 4
 /** The planner prices bytes on a LAN. A slower link counts as the bytes that 1 Gbit/s carries in the same time. */
 export const LAN_BYTES_PER_S = 125e6
-/** Of a link between sites whose speed was not measured: 20 Mbit/s. */
+/** The assumed speed of a link between sites that was not measured: 20 Mbit/s. */
 export const WAN_BYTES_PER_S = 2.5e6
 
-/** The sites to ask, in rounds. A round is asked only if those before it have brought no offer, so metered sites come last. */
+/**
+ * Returns the sites to ask, in rounds. A round is asked only if the earlier rounds have brought no offer. Metered sites
+ * come last.
+ */
 export function shortlist(sites: readonly Candidate[], memoryMiB: number): Candidate[][] {
   const ordered = sites.toSorted(
     (a, b) =>
@@ -61,7 +68,7 @@ export function shortlist(sites: readonly Candidate[], memoryMiB: number): Candi
     .filter(({ length }) => length > 0)
 }
 
-/** The best first; of equals the earlier one. */
+/** Scores the offers and returns the best first. Offers with equal scores keep their order. */
 export function ranked<O extends Offer>(offers: readonly O[]): (O & Scored)[] {
   const priced = (offer: Offer): number =>
     pricePoints(
@@ -73,7 +80,7 @@ export function ranked<O extends Offer>(offers: readonly O[]): (O & Scored)[] {
   const vm = {
     id: 'vm',
     name: '',
-    // Each site has checked that it fits.
+    // The VM needs no size here, because each site has checked that it fits.
     size: NO_SIZE,
     scores: bySite((offer) => offer.points + priced(offer)),
     moveBytesTo: bySite(({ seconds }) => seconds * LAN_BYTES_PER_S),

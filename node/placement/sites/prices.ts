@@ -1,4 +1,4 @@
-/** What a site's hourly table of price or carbon says about when to start something, and where. */
+/** Uses the sites' hourly tables of power prices or carbon intensity to choose when and where to start something. */
 import type { WallTime } from '../../../protocols/rate/schedule.ts'
 import { priceAt, type Prices } from '../policy/site-policy.ts'
 
@@ -9,7 +9,7 @@ export type Hour = { readonly atMs: number; readonly minute: number; readonly pr
 export const meanOf = (prices: readonly number[]): number =>
   prices.reduce((sum, each) => sum + each, 0) / prices.length
 
-/** From the present hour of the site's time zone on. */
+/** Returns `count` hours with their prices, beginning with the present hour in the site's time zone. */
 export function comingHours(
   prices: Prices,
   zone: (ms: number) => WallTime,
@@ -24,7 +24,10 @@ export function comingHours(
   })
 }
 
-/** The cheapest `length` hours in a row that begin within a day; the earliest of equals. After the last of `hours` comes the first. */
+/**
+ * Returns the cheapest `length` consecutive hours that begin within a day, and the earliest if several are equally
+ * cheap. The list `hours` wraps around.
+ */
 export function cheapestWindow(
   hours: readonly Hour[],
   length: number,
@@ -34,18 +37,19 @@ export function cheapestWindow(
     atMs,
     from,
     until: twice[at + length]?.minute ?? from,
-    // Rounded, so that the order of a sum does not decide between equals.
+    // The price is rounded, so that floating-point noise does not decide between equal windows.
     price: Number(meanOf(twice.slice(at, at + length).map(({ price }) => price)).toPrecision(10)),
   }))
   return windows.reduce((best, each) => (each.price < best.price ? each : best))
 }
 
-/** The mean of a table: a VM stays for days. */
+/** The mean of a site's price table. Sites are compared by the mean because a VM stays for days. */
 export type MeanPrice = { readonly unit: string; readonly mean: number }
 
 /**
- * One point for each percent by which a site is cheaper than the mean of all, and minus one for each by which it is dearer. Only tables
- * of the same unit are compared, and a site without one counts as average.
+ * Returns one point for each percent by which a site is cheaper than the mean of all sites, and minus one for each
+ * percent by which it is more expensive. Only tables of the same unit are compared, and a site without a table counts
+ * as average.
  */
 export function pricePoints(own: MeanPrice | undefined, all: readonly (MeanPrice | undefined)[]): number {
   if (own === undefined) return 0
