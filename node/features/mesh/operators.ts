@@ -1,6 +1,6 @@
 /**
- * Operators at machines that run no peer: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
- * operator may use every peer.
+ * Manages remote operators, who work from machines that run no peer: creates their tokens, admits them, and lists them.
+ * Admissions are replicated in the mesh's group, so an admitted operator may use every peer.
  */
 import { FLEETS, SITE_RIGHTS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -20,9 +20,9 @@ import { agreedAge } from './show.ts'
 import { expiryText, newToken } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** What such a machine says with its token. `secret` in hex. */
+/** The request with which an operator's machine redeems its token. `secret` is hex-encoded. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
-/** Where an operator finds the peers: `host:port` of their ports for operators. */
+/** A peer with the `host:port` addresses at which it listens for operators. */
 export type Place = Answer<'operator.places'>[number]
 export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
 
@@ -74,7 +74,7 @@ export function* admitOperator(context: Context, operator: PeerId, login: Login)
   return { mesh: config.identity.mesh, peers: placesOf(context) }
 }
 
-/** The operator keeps its role or its scope if the request names none. */
+/** Changes an operator's rights. The role or the scope stays as it is if the request leaves it out. */
 function* setRights(context: Context, asked: Params<'operator.set'>): Routine<OperatorView> {
   const { mesh } = context.agreement
   const { project, role, site, ...known } = yield* findOperator(context, asked.name)
@@ -102,7 +102,10 @@ function* setRights(context: Context, asked: Params<'operator.set'>): Routine<Op
   return { ...kept, ...rights, ...(ends && { endsAt: ends }) }
 }
 
-/** An operator whose own rights end gives none that last longer. */
+/**
+ * Returns the time at which new rights expire. An operator whose own rights expire cannot grant rights that last
+ * longer.
+ */
 function endOf(
   { agreement: { mesh }, ports }: Context,
   { forMs, sponsor = '' }: Pick<Params<'operator.set'>, 'forMs' | 'sponsor'>,
@@ -115,7 +118,7 @@ function endOf(
 }
 
 function* findOperator(context: Context, name: string): Routine<OperatorView> {
-  // This peer may not have applied the admission yet.
+  // This peer may not have applied the operator's admission yet.
   yield* tryToCatchUp(context, 'mesh')
   return must(findInMesh('operator', name, showOperators(context)))
 }
@@ -128,10 +131,13 @@ function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope =
     refuse({ code: 'NOT_FOUND', what: 'site', name: site })
 }
 
-/** So that a token for an operator is not taken for one that admits a peer. */
+/** The prefix that distinguishes an operator's token from a token that admits a peer. */
 const OPERATOR_PREFIX = 'gwop1.'
 
-/** Of this peer the port is known; that of others is the usual one. */
+/**
+ * Returns the addresses at which operators reach each peer. Only this peer's operator port is known, so the default
+ * port is assumed for other peers.
+ */
 function placesOf({ agreement, config }: Context): Place[] {
   const { peers, sites } = agreement.mesh.state
   return Object.values(peers).map(({ addresses, id, name, site }) => ({

@@ -1,4 +1,7 @@
-/** `site overdraw`: lets bulk data exceed a site's budget for a while. Both ends of a transfer have to know, so the mesh's log has it. */
+/**
+ * Handles `site overdraw`, which lets bulk data exceed a site's traffic budget for a while. Both ends of a transfer
+ * must know of the permission, so it is stored in the mesh's log.
+ */
 import { QUIET } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'

@@ -1,6 +1,6 @@
 /**
- * `raft health`, `transfer` and `snapshot save`, and reads that are current. Requests for a group of another site go to a peer there,
- * and those that only the leader can answer go to the leader.
+ * Handles `raft health`, `raft transfer`, `raft snapshot save` and linearizable reads. Requests for another site's
+ * group are forwarded to a peer of that site. Requests that only the leader can answer are forwarded to the leader.
  */
 import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -27,9 +27,9 @@ import type { Context, Handlers } from './context.ts'
 
 type GroupCall = Call<{ readonly group: string }>
 
-/** A leadership transfer: catching up and an election. */
+/** The timeout of a leadership transfer, which covers the new leader's catching up and an election. */
 const TRANSFER_MS = 6_000
-/** Fewer entries may be in flight at any moment. */
+/** The lag in log entries above which a member counts as behind. A smaller lag may just be entries in flight. */
 const BEHIND_ENTRIES = 64
 
 export const RAFT = {
@@ -40,23 +40,26 @@ export const RAFT = {
     return yield* transfer(context, which, call.params)
   },
 
-  /** Answers a position of the group's log that holds everything that was acknowledged before the question. */
+  /** Returns a read index: a position of the group's log that covers every write acknowledged before the request. */
   *'raft.read'(context, call) {
     const { agreement, succession } = context
     const which = yield* atGroupLeader(context, call)
     const group = agreement[which]
-    // Other peers are not led by a generation that may yet lose to a rival.
+    // Other peers get no answer from a recovered generation that may still lose to a rival.
     if (call.hops > 0 && !succession.isSettled(group.name))
       refuse({ code: 'NO_LEADER', group: group.name, afterMs: 0 })
     yield* waitFor((done) => group.read(done))
     return { index: group.appliedIndex, generation: group.generation }
   },
 
-  /** If no host of a site reports its members, the answer still names the peers on which the group can be recovered. */
+  /**
+   * Reports the health of a group's members. If no host of a site reports them, the answer still names the peers on
+   * which the group can be recovered.
+   */
   *'raft.health'(context, call) {
     const { hops, params } = call
     const group = params.group === 'site' ? context.agreement.siteGroup : params.group
-    // An older peer on the way would refuse `askCopies`.
+    // `askCopies` is not forwarded, because a peer of an older release would refuse it.
     const health = yield* attempt(answerOf(readHealth(context, { ...call, params: { group: params.group } })))
     const isUnknown = health.ok ? health.value.length === 0 : health.failure.code === 'PEER_UNREACHABLE'
     if (hops > 0 || group === MESH_GROUP) return must(health)
@@ -64,7 +67,8 @@ export const RAFT = {
       return params.askCopies ? yield* withProgressOfCopies(context, must(health)) : must(health)
     const { holders } = yield* findHolders(context, group)
     if (health.ok) return healthByHolders(context, group, holders)
-    // A site that is only cut off still has its quorum, so this stays a failure to reach it.
+    // The failure stays PEER_UNREACHABLE and only gains a hint, because a site that is merely cut off still has its
+    // quorum.
     refuse({ ...health.failure, ...(holders.length > 0 && { next: recoveryAt(context, group, holders) }) })
   },
 
@@ -97,7 +101,10 @@ export const RAFT = {
   }),
 } satisfies Handlers
 
-/** One of the two groups of this peer; undefined for the group of another site. @throws GodwitError NOT_FOUND */
+/**
+ * Resolves a group name to one of this peer's two groups, or to `undefined` for the group of another site.
+ * @throws GodwitError NOT_FOUND
+ */
 function ownGroup({ agreement }: Context, typed: string): GroupName | undefined {
   if (typed === MESH_GROUP) return 'mesh'
   if (typed === 'site' || typed === agreement.siteGroup) return 'site'
@@ -106,7 +113,7 @@ function ownGroup({ agreement }: Context, typed: string): GroupName | undefined 
   refuse({ code: 'NOT_FOUND', what: 'group', name: typed })
 }
 
-/** The handler continues only at a member of the group that the request names. */
+/** Forwards the request to a member of the group that it names. Returns only if this peer is a member. */
 function* atGroup(context: Context, call: GroupCall): Routine<GroupName> {
   const { group: typed } = call.params
   const which = ownGroup(context, typed)
@@ -116,20 +123,21 @@ function* atGroup(context: Context, call: GroupCall): Routine<GroupName> {
   return yield* passTo(context, peer, call, TRANSFER_MS + PROPOSE_MS)
 }
 
-/** The handler continues only at the leader of that group. */
+/** Forwards the request to the leader of the group that it names. Returns only if this peer is the leader. */
 function* atGroupLeader(context: Context, call: GroupCall): Routine<GroupName> {
   const { agreement } = context
   const which = yield* atGroup(context, call)
   const { leader, name, role } = agreement[which]
   if (role === 'leader') return which
-  // A follower may not have heard of a leader after the removed one.
+  // A follower may still regard a removed peer as the leader, because it has not heard from a successor.
   if (leader === '' || isRemoved(agreement.mesh.state, leader))
     refuse({ code: 'NO_LEADER', group: name, afterMs: 0 })
   return yield* passTo(context, leader, withParams(call, { group: name }), TRANSFER_MS + PROPOSE_MS)
 }
 
 function isElectable({ agreement, copies, succession }: Context, group: string, without: PeerId): boolean {
-  // This peer's log has replaced the one in question, and no other peer has it.
+  // After an unsettled recovery, this peer's log has replaced the log that the request asks about, and no other peer
+  // has the new log.
   if (!succession.isSettled(group)) return false
   const { mesh, site } = agreement
   const log = [mesh, site].find(({ name }) => name === group) ?? copies.get(group)
@@ -143,7 +151,7 @@ function isElectable({ agreement, copies, succession }: Context, group: string, 
   return votersOf(configuration).length > 0 && isQuorum(configuration, votes)
 }
 
-/** The members of a group as its leader sees them. Without a leader, any member answers. */
+/** Returns the health of a group's members as its leader sees them. Without a leader, any member answers. */
 function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
   const { hops } = call
   const which = yield* atGroup(context, call)
@@ -156,7 +164,10 @@ function* readHealth(context: Context, call: GroupCall): Routine<HealthView[]> {
   return answer.ok ? answer.value : healthOf(context, which)
 }
 
-/** A copy fetches its entries by itself, so only its peer knows how far it is. Without an answer, as from an older peer, that stays unknown. */
+/**
+ * Asks the holder of each log copy for its progress. A copy pulls its entries, so the leader does not know how far it
+ * is. The progress stays unknown if the holder does not answer, for example because it runs an older release.
+ */
 function withProgressOfCopies(context: Context, members: readonly HealthView[]): Routine<HealthView[]> {
   const lastIndex = members.find(({ role }) => role === 'leader')?.match ?? 0
   return parallel(members, function* (each): Routine<HealthView> {
@@ -175,7 +186,7 @@ function recoveryAt(context: Context, group: string, holders: readonly LogHolder
   return `the same command when it is back. If it is lost for good, on ${names}, with that peer stopped: godwit raft recover --group ${group}`
 }
 
-/** The voters are those of the newest log. */
+/** Builds a group's health view from the peers that store its log. The voters are taken from the newest log. */
 function healthByHolders(context: Context, group: string, holders: readonly LogHolder[]): HealthView[] {
   const voters = holders[0]?.voters ?? []
   return [...new Set([...voters, ...holders.map(({ peer }) => peer)])].map((peer) => {
@@ -198,7 +209,8 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
   const { configuration, progress, role, lastIndex } = group.status()
   const { ageMs, stale } = group.freshness()
   const leads = role === 'leader'
-  // A voter that hangs stays connected for a while: what refuses writes is said here as well.
+  // A voter that hangs stays connected for a while. So the view uses the same list of missing voters that makes the
+  // group refuse writes.
   const missing = group.contact.missing()
   const voters = new Set(votersOf(configuration))
   const ordered = membersOf(configuration).toSorted((a, b) => Number(voters.has(b)) - Number(voters.has(a)))
@@ -216,7 +228,8 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
     const lag = leads && match !== null && !isBlank ? Math.max(0, lastIndex - match) : null
     // The member has not answered this leader yet.
     const isUnheard = leads && !self && match === 0 && level === 0
-    // `recentActive` does not serve here: the core resets it at every election timeout.
+    // Raft's `recentActive` cannot detect a silent voter here, because the Raft core resets it at every election
+    // timeout.
     const silent =
       !self && voters.has(member) && (leads ? group.contact.isSilent(peer) : missing.includes(peer))
     const verdict = (): HealthView['verdict'] => {
@@ -284,7 +297,7 @@ function kindOf(
   return votersOutgoing.includes(member) ? 'outgoing' : 'learner'
 }
 
-/** On the leader. Answers once the new leader is elected. */
+/** Transfers the leadership away from this peer, and returns once the new leader is elected. */
 function* transfer(
   context: Context,
   which: GroupName,
@@ -310,7 +323,7 @@ function* transfer(
     term: group.status().term,
   })
   if (dryRun || id === config.identity.peer) return view()
-  // Writes would wait for it, for nothing.
+  // A transfer to a silent voter would block writes and then fail.
   if (group.contact.isSilent(id)) {
     const afterMs = Math.round(group.contact.sinceMs(id) ?? 0)
     refuse({ code: 'PEER_UNREACHABLE', peer: heir, afterMs })
@@ -322,7 +335,10 @@ function* transfer(
   refuse({ code: 'TIMEOUT', what: `the transfer to ${heir}`, afterMs: TRANSFER_MS })
 }
 
-/** The groups of this peer in which `peer` votes, and as `sole` those that would lose their quorum without it. */
+/**
+ * Returns this peer's groups in which `peer` votes. `sole` lists the groups that would lose their quorum without
+ * `peer`.
+ */
 export function votesOf(
   { agreement, observation, ports }: Context,
   peer: PeerId,

@@ -1,6 +1,7 @@
 /**
- * `round-trips`: how far apart the sites are, measured. Each peer knows the round trips to those that it is connected to, and is asked
- * for them. Of the peers of two sites the quickest pair counts, and the highest loss.
+ * Handles `round-trips`, which shows the measured round-trip times between sites. Each peer is asked for its times to
+ * the peers that it is connected to. For two sites, the lowest time and the highest packet loss of all pairs of their
+ * peers count.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { compare } from '../../base/collections.ts'
@@ -13,7 +14,7 @@ import type { Handlers } from './context.ts'
 type Measured = Answer<'round-trips.read'>['peers'][string]
 
 export const ROUND_TRIPS = {
-  /** For another peer: what this one has measured. */
+  /** Returns this peer's measurements to another peer. */
   'round-trips.read'({ observation, ports }) {
     const { transport } = ports
     const peers = observation.liveness.reached().flatMap((peer): [PeerId, Measured][] => {
@@ -42,7 +43,7 @@ export const ROUND_TRIPS = {
           loss: losses.length === 0 ? null : Math.max(...losses),
         })
       }
-    // Sites of which no peer has answered are described by what they have published.
+    // If no peer has answered for a pair of sites, the values that the sites have published are used.
     for (const { a, b, loss, rttMs } of showLinks(context)) {
       const [from, to] = inOrder(a, b)
       if (rttMs !== null && !pairs.has(`${from} ${to}`))

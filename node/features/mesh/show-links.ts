@@ -1,6 +1,6 @@
 /**
- * The links between sites. Those of this site come from the samples of its hosts, those between other sites from their digests, which
- * describe the busiest ones only.
+ * Builds the views of the links between sites. This site's links come from the samples of its hosts. Links between
+ * other sites come from their digests, which describe only the busiest links.
  */
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { isActive, matches } from '../../../protocols/rate/schedule.ts'
@@ -35,7 +35,7 @@ export function showLinks(context: Context): LinkView[] {
   return views.toSorted((one, other) => rate(other) - rate(one))
 }
 
-/** Undefined for two other sites of which neither describes the link. */
+/** Returns the view of the link between two sites, or `undefined` for two remote sites that both do not report the link. */
 function linkBetween(a: SiteView, b: SiteView, seen: ReadonlyMap<string, Seen>): LinkView | undefined {
   const known = [
     { from: a, to: b },
@@ -45,7 +45,7 @@ function linkBetween(a: SiteView, b: SiteView, seen: ReadonlyMap<string, Seen>):
     const link = links.find(({ site }) => site === to.id)
     return link === undefined ? [] : [{ link, ageMs, stale, isBack: from === b }]
   })
-  // What this site measures itself, or else the newest.
+  // The newest report wins. This site's own measurement has age 0, so it comes first.
   const [best] = known.toSorted((one, other) => one.ageMs - other.ageMs)
   const since = a.outOfSightSince ?? b.outOfSightSince
   const isOwn = a.self || b.self
@@ -83,7 +83,10 @@ function digested({ observation }: Context, { id }: SiteView): Seen {
   return { links: seen?.digest.links ?? [], ageMs: seen?.ageMs ?? 0, stale: seen?.stale ?? false }
 }
 
-/** The lowest rule of this peer's configuration that is in force on a link of this site. */
+/**
+ * Returns a link's bandwidth limit in bits per second. For a link of this site, the lowest active rule in this peer's
+ * configuration takes precedence.
+ */
 function limitOf({ config, ports }: Context, a: SiteView, b: SiteView, link: LinkView): number | null {
   if (!a.self && !b.self) return link.limit
   const { rules, wallTime } = config.limits

@@ -38,7 +38,7 @@ import type { Limits } from '../../state/site-rights.ts'
 import { accessWith, expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** What was never heard counts as silent once this peer has run for so long. */
+/** The uptime after which a peer that this peer has never heard from counts as silent. */
 const HEARING_MS = 30_000
 
 export const VIEWS = {
@@ -54,13 +54,13 @@ export const VIEWS = {
   'site.list': showSites,
   'token.list': showTokens,
   'raft.list': (context) => [...showGroups(context), ...showCopies(context)],
-  /** What the VMs of this host need to reach their wanted state. */
+  /** Returns the steps that the VMs of this host need to reach their desired state. */
   'vm.plan': ({ vms }) => vms.plans(),
   'digests.fresh': ({ observation }) => answerWith(observation.freshDigest()),
   'digests.read': ({ observation }, { params }) => answerWith(observation.forwardable(params.sites)),
 } satisfies Handlers
 
-/** When a peer stopped answering, by the wall clock; undefined while it answers. */
+/** Returns the wall-clock time at which a peer stopped answering, or `undefined` while the peer answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
   const state = id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id)
   if (state === 'alive' || state === 'suspect' || state === 'asleep') return undefined
@@ -74,7 +74,10 @@ const isoOf = (ms: number | undefined): string | null =>
 
 export const showPeer = (context: Context, id: PeerId): PeerView => peerViewer(context)(id)
 
-/** Looks up what all peers share only once: a mesh may have thousands. */
+/**
+ * Returns a function that builds the view of a peer. Data that all views share is computed once, because a mesh may
+ * have thousands of peers.
+ */
 function peerViewer(context: Context): (id: PeerId) => PeerView {
   const { agreement, config, observation, ports } = context
   const agreed = agreement.mesh.freshness()
@@ -88,7 +91,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
     const seen = isNear ? observation.sample(id) : undefined
     const sample = seen?.sample
     const told = isNear ? undefined : digested(context, id, peer?.site ?? '')
-    // What a host last reported holds while it sleeps, but for its load.
+    // The last report of a sleeping host does not become stale. Only its load is left out.
     const isAsleep = observation.liveness.isAsleep(id)
     const ageMs = Math.max(
       self || isAsleep ? 0 : (seen?.ageMs ?? told?.ageMs ?? 0),
@@ -164,7 +167,10 @@ function showDisk(
 
 type DigestedHost = NonNullable<Digest['hosts']>[number] & { readonly ageMs: number; readonly stale: boolean }
 
-/** What the digest of another site says of one of its peers. In the first release it names no hosts, so only a single one is known. */
+/**
+ * Returns the entry for one peer in another site's digest. Digests of the first release list no hosts, so their totals
+ * are used if the site has a single peer.
+ */
 function digested({ agreement, observation }: Context, id: PeerId, site: string): DigestedHost | undefined {
   const seen = observation.digest(site)
   if (seen === undefined) return undefined
@@ -235,13 +241,13 @@ export function showSites(context: Context): SiteView[] {
         reported: seen !== undefined,
         ...(seen?.digest.missing && { leaderless: true }),
         ageMs: seen?.ageMs ?? 0,
-        // All its peers were removed: nothing of it can change.
+        // A site without peers is never stale, because nothing at that site can change.
         stale: own.length > 0 && (seen?.stale ?? true),
       }
     })
 }
 
-/** Undefined for a trusted site. */
+/** Returns the view of a limited site's rights, or `undefined` for a trusted site. */
 export function showLimits({ networks }: MeshState, limits: Limits | undefined): SiteView['limited'] {
   return (
     limits && {
@@ -251,7 +257,7 @@ export function showLimits({ networks }: MeshState, limits: Limits | undefined):
   )
 }
 
-/** Of this site. */
+/** Counts the VMs of this site. */
 function ownVms({ agreement, observation }: Context): { vms: number; vmsRunning: number } {
   const { vms } = agreement.site.state
   const hosts = new Set(Object.values(vms).map(({ host }) => host))
@@ -259,13 +265,13 @@ function ownVms({ agreement, observation }: Context): { vms: number; vmsRunning:
   return { vms: Object.keys(vms).length, vmsRunning: running.reduce((sum, each) => sum + each, 0) }
 }
 
-/** Replicated state is current as long as this peer hears a leader. */
+/** Returns the age of a group's replicated state. The age is 0 for as long as this peer hears from a leader. */
 export function agreedAge({ agreement }: Context, which: GroupName): { ageMs: number; stale: boolean } {
   const { ageMs, stale } = agreement[which].freshness()
   return { ageMs: stale ? Math.round(ageMs) : 0, stale }
 }
 
-/** The groups that this peer is in. */
+/** Returns the views of the two groups that this peer belongs to. */
 export function showGroups(context: Context): GroupView[] {
   const { agreement } = context
   return (['mesh', 'site'] as const).map((which) => {
@@ -280,7 +286,10 @@ export function showGroups(context: Context): GroupView[] {
   })
 }
 
-/** Of another site, as it reports itself, or from the copy of its log that this peer may keep. */
+/**
+ * Returns the missing voters of another site. They come from the site's own report, or else from the copy of its log
+ * that this peer may keep.
+ */
 function missingOf(
   context: Context,
   peers: readonly { readonly id: PeerId; readonly name: string }[],
@@ -295,10 +304,13 @@ function missingOf(
   return 2 * silent.length >= voters.length ? silent.map(({ name }) => name) : []
 }
 
-/** Groups of other sites of which this peer keeps a copy. It leads one only after a recovery from that copy. */
+/**
+ * Returns the views of other sites' groups whose log this peer copies. This peer leads such a group only after a
+ * recovery from that copy.
+ */
 const showCopies = (context: Context): GroupView[] =>
   context.copies.all().map((group) => {
-    // This peer knows nothing from before its start.
+    // The age is capped at this peer's uptime, because the peer knows of no contact before its start.
     const aliveMs = context.ports.clock.nowMs() - context.startedMs
     const ageMs = Math.min(context.following.followed(group.name).ageMs, aliveMs)
     const { configuration, role } = group.status()
@@ -352,7 +364,7 @@ function showDamage({ how, why, reason }: Group<unknown, never>['opened']): stri
   return reason === undefined ? '' : `quarantined at ${new Date(reason.atMs).toISOString()}: ${reason.why}`
 }
 
-/** The roles of each peer in the groups of this one. */
+/** Returns a function that lists a peer's roles in the two groups of this peer. */
 function rolesIn({ agreement }: Context): (id: PeerId) => string[] {
   const groups = [agreement.mesh, agreement.site].map((group) => {
     const { configuration } = group.status()
@@ -439,7 +451,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     peersAlive: alive.length,
     ...(peersAsleep > 0 && { peersAsleep }),
     vms: sites.reduce((sum, { vms }) => sum + vms, 0),
-    // An old report says what ran, and not what runs.
+    // Sites with a stale report are left out, because their VMs may not be running any more.
     vmsRunning: sites.reduce(
       (sum, { self, stale, vmsRunning }) => sum + (self || !stale ? vmsRunning : 0),
       0,
@@ -469,13 +481,16 @@ function readersOf({ agreement, config, ports }: Context): StatusView['httpReade
   return isLoopback(new URL(url).hostname) ? 'this-host' : 'everyone'
 }
 
-/** `replaced` until the groups have confirmed its VMs; it hides `bound`. */
+/**
+ * Returns the state of the data folder. A replaced folder is shown as `replaced` instead of `bound` until the groups
+ * have confirmed its VMs.
+ */
 function showFolder({ binding, unconfirmedGrants }: Context): StatusView['folder'] {
   const catchingUp = unconfirmedGrants.whyCatchingUp()
   return catchingUp === undefined ? binding.view() : { state: 'replaced', why: catchingUp }
 }
 
-/** Jobs of this peer, and those that the other peers of its site published. */
+/** Returns the jobs of this peer, and the jobs that the other peers of its site have published. */
 export function showJobs(context: Context): JobView[] {
   const { agreement, config, jobs, observation } = context
   const own = jobs.list()

@@ -10,7 +10,7 @@ import { invite, isInvited } from '../../toolkit/invitations.ts'
 import { nameOfPeer } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A third site asks these for the command. */
+/** The requests that a third site sends on behalf of an operator's command, so that the asking peer may be at any site. */
 const OF_THIRD_SITES: ReadonlySet<string> = new Set(['move.permit', 'site-give-up'])
 
 export const SIGNER_HANDLERS = {
@@ -21,7 +21,8 @@ export const SIGNER_HANDLERS = {
     const { identity } = context.config
     const { asker, host, mesh, question } = call.params.order
     const { peers } = agreement.mesh.state
-    // A peer that was asked could answer with a challenge that it got elsewhere, to have that signed for itself.
+    // The challenge must name an asker at this site. Otherwise a malicious peer could pass on a challenge that it
+    // received elsewhere, and get it signed for its own use.
     const askerSite = peers[asker]?.site ?? (host === identity.peer && identity.site)
     const isOwn = askerSite === identity.site || OF_THIRD_SITES.has(question)
     if (mesh !== identity.mesh || (call.hops === 0 ? !isOwn : host !== identity.peer)) {
@@ -34,7 +35,7 @@ export const SIGNER_HANDLERS = {
   },
 
   *'move.permit'(context, { params: { checks, vm } }) {
-    // The request for an invited VM needed no signature, so it must not prolong the invitation.
+    // A request for a VM that is already invited needs no signature, so it must not prolong the invitation.
     if (!isInvited(context, vm, checks)) yield* invite(context, vm, checks)
     return {}
   },
@@ -56,7 +57,10 @@ export function showSigners(context: Context): SignerView[] {
   )
 }
 
-/** Whether the mesh's log lists a peer in a site that names signers, and that site does not report it as a host. */
+/**
+ * Returns whether the mesh's log lists a peer in a site with signers, although that site does not report the peer as a
+ * host.
+ */
 export function isUnaccepted({ agreement, border, config, observation }: Context, peer: PeerId): boolean {
   const { site = '' } = agreement.mesh.state.peers[peer] ?? {}
   if (site === config.identity.site) return border.disowns(peer)

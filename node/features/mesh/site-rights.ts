@@ -1,4 +1,7 @@
-/** `site limit` and `site grant` (node/state/site-rights.ts), and `raft confirm`, by which root follows a recovery that this peer has declined. */
+/**
+ * Handles `site limit` and `site grant` (node/state/site-rights.ts). It also handles `raft confirm`, with which root
+ * makes this peer follow a recovery that it has declined.
+ */
 import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
@@ -16,7 +19,10 @@ import { votesOf } from './raft-handlers.ts'
 import { showLimits } from './show.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** As for a drain: new voters may need a snapshot over a slow link. */
+/**
+ * The timeout for trusted peers to take over a limited site's votes. As in a drain, new voters may need a snapshot over
+ * a slow link.
+ */
 const HAND_OFF_MS = 60_000
 const POLL_MS = 200
 
@@ -62,7 +68,7 @@ export const SITE_RIGHTS_HANDLERS = {
 
 const NEW_SITES = 'new sites'
 
-/** Undefined stands for the sites that join later. */
+/** Checks that rights may be changed, and returns the named site. `undefined` stands for all sites that join later. */
 function* findSubject(context: Context, what: string, name: string | undefined): Routine<Site | undefined> {
   const { mesh } = context.agreement
   yield* tryToCatchUp(context, 'mesh')
@@ -88,7 +94,7 @@ function grantOf(mesh: MeshState, { grant, undo }: Params<'site.grant'>): { gran
     const { id, name } = must(findInMesh('network', grant.network, networksOf(mesh)))
     return { grant: { kind: 'network', id, isMember: !undo }, change: `${verb} on network ${name}` }
   }
-  // A role at a site that has been removed can be taken back.
+  // Revoking a role does not require the site to exist, because the site may have been removed.
   const site = undo ? (mesh.sites[grant.site]?.name ?? grant.site) : siteOf(mesh, grant.site).name
   const change = undo ? `without a role at ${site}` : `${grant.role} of ${site}`
   return { grant: { kind: 'role', site, ...(!undo && { role: grant.role }) }, change }
@@ -99,7 +105,7 @@ const votersAt = (context: Context, site: string): string[] =>
     .filter((peer) => votesOf(context, peer).votes.includes('mesh'))
     .map((peer) => uniqueNameOf(context, peer))
 
-/** What ends with the site's trust, in words. */
+/** Describes the votes, operator rights and tokens that end when a trusted site becomes limited. */
 function lossesOf(context: Context, { id, name }: Site): string[] {
   const { state } = context.agreement.mesh
   if (isLimited(state, id)) return []

@@ -1,4 +1,7 @@
-/** `site witness`: shows, sets or removes a site's witness in another site. It is answered by a peer of that site. */
+/**
+ * Handles `site witness`, which shows, sets or removes a site's witness: a voter of the site's group at another site. A
+ * peer of the named site answers.
+ */
 import { featureName, PAIRS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -20,7 +23,7 @@ import type { Context, Handlers } from './context.ts'
 
 type CopyAnswer = ReturnType<typeof copyAnswer.decode>
 
-/** For the witness to get the log over a slow link, and to be voted in or out. */
+/** The timeout for the witness to fetch the log over a slow link, and to be added or removed as a voter. */
 const VOTE_MS = 30_000
 const FORWARD_MS = VOTE_MS + 20_000
 
@@ -33,7 +36,7 @@ export const SITE_WITNESS = {
   *'site.witness'(context, call) {
     const { peer: typed } = call.params
     yield* tryToCatchUp(context, 'mesh')
-    // A name means the nearest peer of that name, so it is looked up where it was typed.
+    // A bare name means the nearest peer of that name, so it is resolved before the request is forwarded.
     const peer = typed === undefined ? undefined : findAwakePeer(context, typed, 'the vote')
     yield* atSite(context, peer === undefined ? call : withParams(call, { peer: peer.id }))
     yield* tryToCatchUp(context, 'site')
@@ -43,7 +46,7 @@ export const SITE_WITNESS = {
   },
 } satisfies Handlers
 
-/** The handler continues only at the site that the request names. */
+/** Forwards the request to the site that it names. Returns only if this peer belongs to that site. */
 function* atSite(context: Context, call: Call<{ readonly name: string }>): Routine {
   const { id, name } = findSite(context, call.params.name)
   if (id === context.config.identity.site) return
@@ -52,7 +55,10 @@ function* atSite(context: Context, call: Call<{ readonly name: string }>): Routi
   yield* passTo(context, peer, call, FORWARD_MS)
 }
 
-/** Also makes the peer keep a copy of the log, which it deletes by itself if it does not become the witness. */
+/**
+ * Refuses a peer that cannot be this site's witness. The check also makes the peer keep a copy of the log, which the
+ * peer deletes again if it does not become the witness.
+ */
 function* checkWitness(context: Context, peer: FoundPeer): Routine {
   const { agreement, config, ports } = context
   const name = uniqueNameOf(context, peer.id)
@@ -77,7 +83,7 @@ function* checkWitness(context: Context, peer: FoundPeer): Routine {
   if (!answer.keeps) refusePeer('keeps the logs of too many sites')
 }
 
-/** Ends once the voters are as they should be. */
+/** Sets or removes the witness, and waits until the group's voters have changed accordingly. */
 function* setWitness(context: Context, peer: PeerId | undefined): Routine {
   const { agreement, config } = context
   const before = agreement.site.state.witness

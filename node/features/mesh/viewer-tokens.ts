@@ -1,6 +1,7 @@
 /**
- * Makes tokens for the status endpoints, and decides which requests those answer. The mesh's group stores the hash of a token, and its
- * text is shown once. A peer that is cut off decides by its copy of the log: it hears of a revocation when it is back.
+ * Creates viewer tokens for the status endpoints, and decides which requests those endpoints answer. The mesh's group
+ * stores the hash of a token, and the token itself is shown once. A peer that is cut off decides by its copy of the
+ * log, so it learns of a revocation only when it reconnects.
  */
 import { timingSafeEqual } from 'node:crypto'
 import { SITE_RIGHTS } from '../../../protocols/features.ts'
@@ -10,7 +11,7 @@ import { hasEnded, type MeshState } from '../../state/mesh.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Names what it is to people and to programs that look for leaked secrets. */
+/** The prefix by which people and scanners for leaked secrets recognize a viewer token. */
 const PREFIX = 'gwview1.'
 const NAME_END = 6
 
@@ -28,8 +29,8 @@ export const VIEWER_TOKENS = {
 type Order = { readonly expiryMs?: number | undefined; readonly sponsor?: string | undefined }
 
 /**
- * A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. It never
- * outlasts the rights of its sponsor.
+ * Creates a token of any role, and returns its secret with the fields that the mesh's log stores. Without `expiryMs`
+ * the token does not expire. It never outlasts the rights of its sponsor, the operator who asked for it.
  */
 export function newToken({ agreement, config, ports }: Context, { expiryMs, sponsor }: Order) {
   const nowMs = ports.clock.wallMs()
@@ -52,12 +53,12 @@ export function newToken({ agreement, config, ports }: Context, { expiryMs, spon
 export const expiryText = (expiresMs: number): string =>
   expiresMs === 0 ? '' : new Date(expiresMs).toISOString()
 
-/** `unknown`: this peer has not read the mesh's log yet. */
+/** The result of checking a request's token. `unknown` means that this peer has not read the mesh's log yet. */
 export type Access = 'allowed' | 'missing' | 'invalid' | 'unknown'
 
 type Known = Pick<MeshState, 'mesh' | 'viewerTokens'>
 
-/** Whether a request that brings `token` is answered. */
+/** Decides whether a request that presents `token` is answered. */
 export function accessWith(
   token: string | undefined,
   rule: TokenRule,
@@ -71,7 +72,7 @@ export function accessWith(
   if (token === undefined) return 'missing'
   if (!token.startsWith(PREFIX)) return 'invalid'
   const hash = Buffer.from(secrets.hash(Buffer.from(token.slice(PREFIX.length), 'base64url')))
-  // All are compared, each in constant time: how long it takes tells nothing about any.
+  // Every stored hash is compared, each in constant time, so that the duration reveals nothing about any token.
   const matching = Object.values(viewerTokens ?? {}).filter((each) =>
     timingSafeEqual(Buffer.from(each.secretHash), hash),
   )

@@ -1,6 +1,7 @@
 /**
- * What this peer knows for alerts, and whether it is the one that sends those of its site: the first by id of the reachable peers that can.
- * Other sites are watched by one site, which is found in the same way.
+ * Collects the facts for alerts, and decides whether this peer sends the alerts of its site. The sender is the
+ * reachable peer with the lowest id that has alerts configured. One site, which is chosen in the same way, also watches
+ * the other sites.
  */
 import { type Condition, conditionsOf } from '../../observation/alerts/conditions.ts'
 import { peersOfSite } from '../../state/mesh.ts'

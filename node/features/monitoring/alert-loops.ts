@@ -6,7 +6,7 @@ import { alertConditions, isAlertReporter, VmStarts } from './alert-facts.ts'
 import type { Context } from './context.ts'
 
 const LOOK_MS = 10_000
-/** Until this peer knows which others are alive. */
+/** The delay before the first check, which lets this peer learn which other peers are alive. */
 const START_MS = 60_000
 
 const watchOf = memory((context: Context) => {
@@ -37,7 +37,7 @@ export const ALERT_WATCH: Loop<Context> = {
   },
 }
 
-/** The key is the index of a target. */
+/** The loop that sends queued alerts. It runs separately for each alert target, keyed by the target's index. */
 export const ALERT_DELIVERY: Loop<Context> = {
   name: 'alert-delivery',
   on: 'every-peer',

@@ -1,4 +1,7 @@
-/** What `godwit status` and the page know of balance: the advice of each site, and the room for the loss of a host of this one. */
+/**
+ * Provides the balancing data for `godwit status` and the status page: each site's advice, and whether this site has
+ * the capacity to lose a host.
+ */
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Routine } from '../../base/routine.ts'
 import { logsOf } from '../../placement/hosts.ts'
@@ -16,7 +19,10 @@ import type { Known } from './problems/problems.ts'
 import type { Rooms } from './problems/survival.ts'
 import type { Context } from './context.ts'
 
-/** For each VM and host an answer is used again for this long: a minute in the largest site, and no time that shows in a small one. */
+/**
+ * The cache time of an answer, multiplied by the number of VMs and of hosts. That gives a minute in the largest site,
+ * and a negligible time in a small site.
+ */
 const SHARED_MS = 0.06
 
 export function knownAdvice(context: Context): Pick<Known, 'advice' | 'recommended'> {
@@ -56,7 +62,10 @@ export function* findRooms(context: Context): Routine<Rooms> {
   return yield* shared.answer('rooms', hosts * vms * SHARED_MS, () => runSearch(finding()))
 }
 
-/** The first reason, if no other host could start any of these VMs however much room it had. */
+/**
+ * Returns a reason if no other host could start any of the stranded VMs, however much capacity it had. It is the first
+ * reason found.
+ */
 function obstacleOf(context: Context, lost: string, stranded: readonly string[]): { why?: string } {
   const { agreement, observation } = context
   const { hosts, vms } = agreement.site.state

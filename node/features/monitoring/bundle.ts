@@ -1,4 +1,7 @@
-/** Collects the files of `godwit doctor --bundle` on the peer that they are about. It asks only what a viewer may, which has no secrets. */
+/**
+ * Collects the files of `godwit doctor --bundle` on the peer that they describe. It makes only requests that a viewer
+ * may make, whose answers contain no secrets.
+ */
 import { gzipSync } from 'node:zlib'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { FRAME_BYTES_MAX, RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
@@ -9,7 +12,10 @@ import { passTo, withParams } from '../../toolkit/forwarding.ts'
 import { findAwakePeer } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The most useful first, because the last ones are left out of a bundle that is too large. */
+/**
+ * The requests whose answers go into a bundle. The most useful come first, because the last are left out of a bundle
+ * that is too large.
+ */
 export const BUNDLED = {
   status: {},
   events: { limit: RECENT_EVENTS_MAX, level: 'debug', whole: false },
@@ -21,9 +27,9 @@ export const BUNDLED = {
   'vm.list': { whole: false },
 } satisfies { [M in Method]?: Asked<M> }
 
-/** Of all files in base64. The answer is one frame. */
+/** The limit for all files together in base64, because the answer must fit into one frame. */
 const LENGTH_MAX = FRAME_BYTES_MAX - 16 * 1024
-/** For the answers, and for their way over a slow link. */
+/** The timeout for collecting a bundle and sending it over a slow link. */
 const COLLECT_MS = 60_000
 
 export const BUNDLE = {
@@ -33,7 +39,7 @@ export const BUNDLE = {
     const id = name === undefined ? self : findAwakePeer(context, name, 'its bundle').id
     if (id !== self) yield* passTo(context, id, withParams(call, { name: id }), profileMs + COLLECT_MS)
     const { diagnose } = context.ports
-    // The profile comes first, so that it shows the peer's own work.
+    // The profile is taken first, so that it shows the peer's normal work and not the collection of the bundle.
     const ofHost = diagnose && (yield* waitFor<Record<string, string>>((done) => diagnose(profileMs, done)))
     return yield* collect(context, ofHost ?? {})
   },

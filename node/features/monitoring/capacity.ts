@@ -1,4 +1,7 @@
-/** `godwit capacity`. One peer of each site reads the history of its hosts, so only the findings cross between sites. */
+/**
+ * Handles `godwit capacity`. One peer of each site reads the history of its hosts, so only the findings cross between
+ * sites.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
@@ -26,26 +29,29 @@ import { must } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from './context.ts'
 
 const MIB = 1024 ** 2
-/** A site with a silent host waits a request's time for it. */
+/** The timeout for a site's answer. It allows for the site waiting a full request timeout for a silent host. */
 const SITE_MS = 10_000
-/** Sites, and hosts of one, that are asked at once: fewer than the connections that a peer keeps. */
+/**
+ * The number of sites, or hosts of one site, that are asked at once. It is below the number of connections that a peer
+ * keeps.
+ */
 const AT_ONCE = 16
-/** Findings about VMs in the answer of one site, which has 400 KB at most. */
+/** The most findings about VMs in one site's answer, which may have at most 400 KB. */
 const FINDINGS_MAX = 1_000
-/** A few milliseconds of work. */
+/** The number of VMs that are analysed before yielding, which takes a few milliseconds. */
 const VMS_PER_SLICE = 32
-/** The most urgent first. */
+/** The sort order of findings, the most urgent first. */
 const ORDER: readonly string[] = ['too-small', 'unusual', 'too-large', 'idle']
 
 type Row = Omit<CapacityView, 'site'>
-/** By the id of a VM or a host. */
+/** The hourly and daily load series, keyed by the id of a VM or host, and the hosts that have not answered. */
 type History = Record<'hours' | 'days', Map<string, SeriesView>> & { readonly silent: PeerId[] }
 
 const STEPS = {
   hours: { stepMs: HOUR_MS, points: HABIT_HOURS },
   days: { stepMs: DAY_MS, points: OUTLOOK_DAYS },
 }
-/** One request each, so that an answer holds 200 VMs. */
+/** The series to read from each host. Each row is a separate request, so that one answer can hold 200 VMs. */
 const READS: readonly (readonly [keyof typeof STEPS, ...Measure[]])[] = [
   ['hours', 'cpu'],
   ['hours', 'memory'],
@@ -107,7 +113,7 @@ function* findings(context: Context, history: History): Generator<void, Row[]> {
   for (const [at, vm] of Object.values(agreement.site.state.vms).entries()) {
     if (at % VMS_PER_SLICE === 0) yield
     if (vm.wanted !== 'running' || history.silent.includes(vm.host)) continue
-    // Its operator has chosen another size already, which the history is not of.
+    // A VM with a pending resize is skipped, because its history does not describe the new size.
     if (observation.sample(vm.host)?.sample.vms.some(({ id, runsWith }) => id === vm.id && runsWith)) continue
     const habits = habitsOf({ ...demandOf(vm), ...history.hours.get(vm.id) })
     if (habits === undefined) count++
@@ -130,7 +136,10 @@ function commandFor(vm: string, { finding, resource, suggested }: Habit): string
   return `godwit vm set ${vm} ${resource === 'cpu' ? `--cpus ${suggested}` : `--memory ${suggested}MiB`}`
 }
 
-/** What placement counts: the site takes no further VM once that is used up. */
+/**
+ * Forecasts the memory and disk sizes that are committed to VMs. Placement counts these sizes, so the site accepts no
+ * further VM once they reach its capacity.
+ */
 function* promised({ agreement, config }: Context, { days }: History): Generator<void, Row[]> {
   const { state } = agreement.site
   const { siteName: name } = config.identity
@@ -159,7 +168,7 @@ function* promised({ agreement, config }: Context, { days }: History): Generator
     : [yield* row('memory', 'memoryMiB', MIB), yield* row('disk-sizes', 'diskBytes', 1)]
 }
 
-/** Hosts share no disk, so the first full one counts. */
+/** Returns the forecast for the disk that will be full first. Hosts share no disks, so their free space is not added up. */
 function* fullestDisk(
   { agreement, observation, ports }: Context,
   { days, silent }: History,
@@ -170,7 +179,7 @@ function* fullestDisk(
     const { diskFreeBytes = 0, diskTotalBytes = 0, diskTrend } = observation.sample(id)?.sample ?? {}
     if (diskTotalBytes === 0 || silent.includes(id)) continue
     const daily = outlookOf(diskTotalBytes - diskFreeBytes, diskTotalBytes, days.get(id)?.diskUsed ?? [])
-    // The host also knows its last hours, and `godwit status` warns by them.
+    // The host's own forecast wins if it is earlier. It includes the last hours, and `godwit status` warns by it.
     const leftDays = Math.max(HOUR_MS, (diskTrend?.fullMs ?? Infinity) - ports.clock.wallMs()) / DAY_MS
     const isSooner = Math.ceil(leftDays) < (daily.fullInDays ?? Infinity)
     const outlook = isSooner

@@ -1,6 +1,6 @@
 /**
- * What operators watch: the problems of `godwit status`, events, load and its history, capacity, metrics and alerts.
- * Start with show-problems.ts, which collects the facts for the rules in problems/.
+ * Provides monitoring for operators: the problems of `godwit status`, events, load and its history, capacity, metrics
+ * and alerts. Start with show-problems.ts, which collects the facts for the rules in problems/.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { ALERT_DELIVERY, ALERT_WATCH } from './alert-loops.ts'

@@ -1,6 +1,7 @@
 /**
- * `history`: the load of VMs and hosts over time. Each host keeps its own, so the peer that is asked collects that of all peers it is
- * connected to. A VM that has moved is in the history of several hosts; its line is put together from them.
+ * Handles `history`, which shows the load of VMs and hosts over time. Each host stores its own history, so the peer
+ * that is asked collects it from all connected peers. A VM that has moved appears in the history of several hosts, and
+ * its series is merged from them.
  */
 import type { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -15,12 +16,12 @@ import { askPeers } from '../../toolkit/ask-peers.ts'
 import { findPeer, findVm } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
+/** The most points for each VM and host in an answer that covers all of them. 50 VMs then take 30 KB. */
 const POINTS_OF_ALL_MAX = 112
-/** From which the usual step is chosen. */
+/** The step sizes from which the default step is chosen. */
 const STEPS_MS = [10, 30, 60, 300, 900, 1_800, 3_600, 10_800, 43_200, 86_400, 604_800].map((s) => s * 1_000)
 const POINTS_USUAL = 48
-/** An answer is used again for this long. */
+/** The time for which an answer is cached. */
 const SHARED_MS = 60_000
 
 type Params = z.output<typeof historyParams>
@@ -36,7 +37,7 @@ export const HISTORY = {
     return context.shared.answer(key, SHARED_MS, () => collect(context, question, about.peer))
   },
 
-  /** The history that this host keeps, for another peer. */
+  /** Returns this host's load history to another peer. */
   *'history.read'({ loadHistory }, { params }) {
     return { series: shown(yield* loadHistory.points(params)) }
   },
@@ -44,7 +45,7 @@ export const HISTORY = {
 
 type About = { readonly subject?: string; readonly peer?: PeerId }
 
-/** A VM that was deleted is found by its whole id. */
+/** Resolves a name to a VM or a host. A deleted VM can still be named by its full id. */
 function subjectOf(context: Context, name: string): About {
   if (name === '') return {}
   if (VM_ID.test(name)) return { subject: name }
@@ -55,7 +56,7 @@ function subjectOf(context: Context, name: string): About {
   refuse(vm.failure.code === 'NOT_FOUND' ? { ...vm.failure, what: 'vm or peer' } : vm.failure)
 }
 
-/** The step is never finer than what is kept of that time. */
+/** Builds the history request for the hosts. The step is never finer than the resolution that is stored for that period. */
 export function questionOf(
   nowMs: number,
   { hours, stepSeconds, until }: Omit<Params, 'name'>,
@@ -92,7 +93,10 @@ function* collect(context: Context, question: Question, only: PeerId | undefined
   return { stepSeconds: question.stepMs / 1_000, endsAt, vms, hosts, missing: [...missing] }
 }
 
-/** A VM has run on one host at a time. In the step of a move both have a value; the larger one is that of the longer part. */
+/**
+ * Merges the series of one VM from two hosts. A VM runs on one host at a time, so both hosts have a value only in the
+ * step of a move. The larger value is kept, because it belongs to the longer part of that step.
+ */
 export function joined(one: SeriesView, other: SeriesView): SeriesView {
   const all = { ...one }
   for (const [measure, values = []] of Object.entries(other) as [Measure, SeriesView[Measure]][]) {
@@ -107,7 +111,10 @@ export function joined(one: SeriesView, other: SeriesView): SeriesView {
 
 const SHARES: ReadonlySet<Measure> = new Set(['cpu', 'memory', 'steal'])
 
-/** Shares in percent. QEMU's own work can bring a guest above 100. */
+/**
+ * Rounds a value for display, and converts shares to percent. Shares are capped at 100, because QEMU's own work can
+ * push a guest above that.
+ */
 const shownValue = (measure: Measure, value: number): number | null => {
   if (Number.isNaN(value)) return null
   return Math.round(SHARES.has(measure) ? 100 * Math.min(1, value) : value)

@@ -1,4 +1,4 @@
-/** Metrics of hosts and VMs, from their load: of this host alone, or of all that have answered. */
+/** Builds the load metrics of hosts and VMs, either for this host alone or for all hosts that have answered. */
 import type { MetricName, MetricValues } from '../../observation/metrics.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from '../mesh/show.ts'

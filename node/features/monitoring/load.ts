@@ -1,4 +1,7 @@
-/** `top`: the present load of all VMs and hosts of the mesh. Each host knows that of its own VMs, and is asked for it. */
+/**
+ * Handles `top`, which shows the current load of all VMs and hosts of the mesh. Each host is asked for the load of its
+ * own VMs.
+ */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -12,11 +15,11 @@ import { showPeers } from '../mesh/show.ts'
 import { showVms } from '../vms/list.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Hosts measure every 10 s. */
+/** The time for which the mesh's load is cached. Hosts measure only every 10 s. */
 const SHARED_MS = 5_000
 
 type Measured = Load['loads'][string]
-/** Of one host and its VMs, by their ids. */
+/** The load of one host and its VMs, keyed by their ids. */
 type Load = Answer<'load.read'>
 export type Loads = ReadonlyMap<PeerId, Load>
 
@@ -24,7 +27,7 @@ export const LOAD = {
   *top(context) {
     return loadViews(context, yield* loadOfMesh(context))
   },
-  /** For another peer: the load of this host and its VMs in the last 10 s. */
+  /** Returns the load of this host and its VMs in the last 10 s to another peer. */
   'load.read': loadHere,
 } satisfies Handlers
 
@@ -46,7 +49,7 @@ function knownOf(values: Values): Measured {
   return Object.fromEntries(
     MEASURES.flatMap((measure, at) => {
       const value = values[at] ?? Number.NaN
-      // Shares with 4 digits, and whole bytes.
+      // Shares are rounded to 4 decimals, and byte counts to whole numbers.
       return Number.isFinite(value)
         ? [[measure, value < 100 ? Math.round(value * 1e4) / 1e4 : Math.round(value)]]
         : []
@@ -61,7 +64,10 @@ export function* loadOfMesh(context: Context): Routine<Loads> {
   return read.ok ? read.value.answers : new Map()
 }
 
-/** Hosts, then VMs, those that use most CPU first. What a host has not answered comes from gossip, or is null. */
+/**
+ * Returns the load of the hosts and then of the VMs, each sorted by CPU use, highest first. If a host has not answered,
+ * its values come from gossip or are null.
+ */
 export function loadViews(context: Context, loads: Loads, listed = showVms(context)): LoadView[] {
   const hosts = showPeers(context).map((peer): LoadView => {
     const load = loads.get(peer.id)

@@ -1,4 +1,7 @@
-/** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
+/**
+ * Computes the current values of a peer's metrics, mostly from the views that operators see. The metrics are declared
+ * in observation/metrics.ts.
+ */
 import type { Done } from '../../../protocols/outcome.ts'
 import { PURPOSES } from '../../../protocols/traffic.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
@@ -14,7 +17,7 @@ import { tunnelMetrics } from '../networks/tunnels.ts'
 import { showGroups, showPeers, showStatus } from '../mesh/show.ts'
 import { loadOfMesh, ownLoad } from './load.ts'
 
-/** In Prometheus' text format. `ofMesh`: with the hosts and VMs of all peers. */
+/** Renders the metrics in Prometheus' text format. With `ofMesh`, they include the hosts and VMs of all peers. */
 export const scrape = (context: Context, done: Done<string>, ofMesh = false): void =>
   context.bugs.runner('metrics').run(measure(context, ofMesh), done)
 

@@ -1,8 +1,9 @@
 /**
- * What the advice of `godwit status` needs and gossip lacks: the specs of VMs that have a problem, which hosts can run those that have
- * failed, what is left of those that have lost their host or their disks, what would refuse their return, and which peer has a lost log.
+ * Fetches the facts that the advice of `godwit status` needs and that gossip lacks: the specs of VMs with a problem,
+ * the hosts that could run a failed VM, the remaining data of VMs that have lost their host or disks, the obstacles to
+ * their recovery, and the peers that store a lost log.
  *
- * Nothing is asked while all is well. What is not answered in time stays unknown.
+ * No request is sent while there is no problem. A fact that does not arrive in time stays unknown.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { attempt, type Branch, parallel, poll, type Routine, spawn } from '../../base/routine.ts'
@@ -22,15 +23,21 @@ import { isDownForJob, isUsable, needsDetail, peerNamed } from './problems/remed
 import { type Detail, hasFailed, type Known, type Recovery, runningTwinOf } from './problems/row.ts'
 import type { Context } from './context.ts'
 
-/** Two round trips over a slow link. A later answer serves the next request. */
+/** The time to wait for an answer: two round trips over a slow link. A later answer is cached for the next request. */
 const WAIT_MS = 1_500
-/** A dry run takes several round trips. */
+/** The time to wait for a dry run, which takes several round trips. */
 const DRY_RUN_MS = 3_000
-/** Each dry run of `site recover` asks all peers about each VM. */
+/**
+ * The most other sites that are tried as the destination of a recovery, because each dry run of `site recover` asks all
+ * peers about each VM.
+ */
 const OTHER_SITES_MAX = 3
-/** An open status page asks every few seconds, and a site may pay for each byte. */
+/** The time for which answers are cached. An open status page asks every few seconds, and a site may pay for each byte. */
 const KEPT_MS = 15_000
-/** More than `status` names one by one. The others follow once these are mended. */
+/**
+ * The most VMs whose details are fetched, which is more than `status` names one by one. Further VMs follow once the
+ * first ones are fixed.
+ */
 const VMS_ASKED_MAX = 32
 
 type Facts = {
@@ -45,11 +52,14 @@ type Question = {
   readonly topic: 'vm' | 'failover' | 'site' | 'group'
   /** The id of a VM, or the name of a site. */
   readonly subject: string
-  /** Adds each answer to `facts` as it comes, so that a slow peer holds back only its own. A failure leaves the rest unknown. */
+  /**
+   * Adds each answer to `facts` as it arrives, so that a slow peer delays only its own answer. A failure leaves the
+   * remaining facts unknown.
+   */
   readonly inquire: (facts: Facts) => Routine
 }
 
-/** By topic and subject. */
+/** The cache of running and finished inquiries, keyed by topic and subject. */
 const inquiriesAt = memory(() => new Map<string, Inquiry>())
 
 export function* addRemedyFacts(context: Context, known: Known): Routine<Known> {
@@ -172,7 +182,10 @@ function* addCause(
   return detail
 }
 
-/** An added disk comes from the VM's own site, and any other may come from any peer. All of those have to answer. */
+/**
+ * Returns whether no peer has a disk's image. Every possible source must have answered: the peers of the VM's site for
+ * an added disk, and all peers for any other disk.
+ */
 function* isDiskLost(
   context: Context,
   vm: VmView,

@@ -1,4 +1,7 @@
-/** What this peer knows, for node/features/monitoring/problems/problems.ts. */
+/**
+ * Answers the requests `status` and `problems` by collecting this peer's knowledge for
+ * node/features/monitoring/problems/problems.ts.
+ */
 import { FLEETS } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Breach } from '../../placement/breaches.ts'
@@ -58,6 +61,6 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
-  // With `off` the operator has said that something else has the login.
+  // Only `auto` is reported. With `off`, the operator has declared that something else handles authentication.
   isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',
 })

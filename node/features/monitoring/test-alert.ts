@@ -1,4 +1,4 @@
-/** `alert test`: sends one message to each target, once, and tells what came of it. */
+/** Handles `alert test`: sends one message to each alert target without retries, and reports the results. */
 import type { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -20,9 +20,9 @@ export const ALERT_TEST = {
 } satisfies Handlers
 
 /**
- * Takes a callback, because the CLI also calls it when no peer runs.
+ * Sends a test alert to each target. It takes a callback, because the CLI also calls it when no peer runs.
  *
- * @returns The results so far, for a caller that cannot wait for `done`.
+ * @returns A function that gives the results so far, for a caller that cannot wait for `done`.
  */
 export function sendTest(
   targets: readonly AlertTarget[],

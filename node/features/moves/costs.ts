@@ -1,4 +1,7 @@
-/** What moves inside this site would send, estimated from what hosts know without a capture; and which guests a move would restart. */
+/**
+ * Estimates the bytes that moves inside this site would send, without capturing any disk. It also finds the guests that
+ * a move would restart.
+ */
 import { hasMemory } from '../../../migration/move/mode.ts'
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -12,15 +15,15 @@ import { reachedHosts } from '../placement/load.ts'
 import { whyNeverLive } from './host/running-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Without its answer a host's moves cost their memory. */
+/** The timeout for a host's answer. Without an answer, the cost of moving that host's VMs is taken to be their memory. */
 const ANSWER_MS = 1_000
 const HOSTS_AT_ONCE = 16
-/** Of what a guest has written, the part that a replica or a kept copy is taken to lack. */
+/** The share of a guest's written bytes that a replica or a kept copy is assumed to lack. */
 const CHANGED_SHARE = 0.25
 
 type Held = Answer<'balance.costs'>
 export type Costs = {
-  /** Empty if the guest keeps running, or is off. */
+  /** Returns why a move would restart the guest. The reason is empty if the guest would keep running, or is off. */
   readonly whyCold: (vm: string) => string
   readonly priced: (vm: SnapshotVm) => SnapshotVm
 }
@@ -38,7 +41,7 @@ export const MOVE_COSTS = {
         if (!hasMemory(vms.moving.stateOf(vm))) return { vm, writtenBytes, memoryBytes: 0, whyCold: '' }
         const { transfer } = ports.drivers.of(vm)
         const engine = transfer?.engine(vm)
-        // What a host like this one would say. The move itself asks its destination.
+        // The estimate assumes a destination that is like this host. The move itself asks its real destination.
         const why =
           whyNeverLive(record.spec, vms.startedSpec(vm)) ??
           (engine
@@ -79,7 +82,7 @@ export function* readCosts(context: Context): Routine<Costs> {
         guest.memoryBytes + (copies.has(vm.id) ? CHANGED_SHARE * written : written + base - (held[at] ?? 0))
       )
     })
-    // Where all hosts have the images, no map has to say so for each.
+    // The map lists only the hosts whose cost differs from `moveBytes`, so it stays empty if all hosts have the images.
     const moveBytes = Math.max(guest.memoryBytes + written, ...bytes)
     const moveBytesTo = new Map<string, number>()
     for (const [at, { id }] of hosts.entries())

@@ -1,6 +1,7 @@
 /**
- * The source's part in the comparison of CPUs. In the preflight the destination answers with its platform, and the source compares the
- * guest with it: earlier versions would refuse a question that named the guest's CPU.
+ * Compares the guest's CPU with the destination's, at the source of a move. In the preflight the destination answers
+ * with its platform. The source does the comparison, because peers of older releases would refuse a request that named
+ * the guest's CPU.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
@@ -15,13 +16,16 @@ import type { Context } from './context.ts'
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
 
-/** As much of the guest's engine as every version can be asked about. */
+/** Returns only the driver and version of the guest's engine, which are the fields that peers of every release accept. */
 export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
   const engine = ports.drivers.of(vm).transfer?.engine(vm)
   return engine && { driver: engine.driver, version: engine.version }
 }
 
-/** The destination's answer with the source's `whyCold`. Refuses a move after which the VM would lack its CPU. */
+/**
+ * Returns the destination's answer, with `whyCold` as the source computes it. Refuses the move if the destination
+ * cannot provide the VM's CPU.
+ */
 export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): T {
   const { transfer } = context.ports.drivers.of(vm.id)
   const engine = transfer?.engine(vm.id)

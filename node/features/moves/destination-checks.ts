@@ -1,6 +1,7 @@
 /**
- * What a destination checks before a move changes anything. The leader of its site chooses the host, by name, epoch, capacity and
- * what hosts publish; that host then compares the VM with what it has at this moment.
+ * Runs the destination's checks before a move changes anything. The leader of the destination site checks the VM's name
+ * and epoch, and chooses a host by capacity and by what the hosts publish. That host then checks the VM against its
+ * current state.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -33,9 +34,9 @@ import { whyNoStartHere } from './start-here.ts'
 import { RUNTIMES } from '../../../protocols/features.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Hosts in one answer. */
+/** The most hosts whose reasons for refusing are listed in one answer. */
 const REASONS_MAX = 64
-/** Addresses of one bridge in one answer. */
+/** The most addresses of one bridge in an answer. */
 const ADDRESSES_MAX = 32
 
 export const DESTINATION_CHECKS = {
@@ -47,7 +48,7 @@ export const DESTINATION_CHECKS = {
     const learnt = yield* learnHosts(context, specOf(params).placement)
     const { site } = context.agreement
     const { state } = site
-    // A source of an earlier version does not check this.
+    // The destination refuses a pinned VM too, because a source of an older release does not check for pinning.
     refuseIf(whyPinned(params))
     refuseIf(site.lacks(levelOfSpec(specOf(params))))
     refuseIf(whyNotBrought(state, vm, params))
@@ -61,7 +62,8 @@ export const DESTINATION_CHECKS = {
     const given: Circumstances = {
       ...terms,
       allows: (id) => (host === null ? id !== from : id === host),
-      // A follower that is on its way has chosen the place.
+      // Members of the `together` group that are already moving are left out, because they have chosen their
+      // destination.
       followers: followers.filter(
         ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
       ),
@@ -72,16 +74,21 @@ export const DESTINATION_CHECKS = {
     refuse(noHostFor(name, placed.reasons.slice(0, REASONS_MAX)))
   },
 
-  /** Also asked by the move itself, before it fetches anything and before it takes the VM. */
+  /**
+   * Checks that this host can start the VM. Besides the preflight, the move itself calls it before it fetches anything
+   * and before it takes the VM.
+   */
   *'move.check-host'(context, { params }) {
     const { agreement, config, ports, vms } = context
     const { peer: self } = config.identity
     const spec = specOf(params)
-    // A leader of an older version does not check this, and could not record what becomes of its volumes and devices.
+    // The host checks the feature level itself. A leader of an older release does not, and could not record what
+    // happens to the VM's volumes and devices.
     if (levelOfSpec(spec) >= RUNTIMES) refuseIf(agreement.site.lacks(RUNTIMES))
     const { transfer } = ports.drivers.namedIn(params)
     const platform = transfer?.platform(spec.arch)
-    // The VM's own QEMU listens on its ports while it waits for the guest's memory.
+    // The VM's own QEMU listens on the forwarded ports while it waits for the guest's memory, and that must not count
+    // as a conflict.
     const why = yield* whyNoStartHere(
       context,
       { id: params.vm, spec: params.spec },
@@ -103,7 +110,10 @@ export const DESTINATION_CHECKS = {
   },
 } satisfies Handlers
 
-/** Its followers count too: a `together` group that arrives in part has broken its rule. */
+/**
+ * Returns a failure if the VM and the members of its `together` group that follow it would exceed a quota. A group that
+ * arrives only in part would break its rule.
+ */
 function groupOverQuota(
   { level, state }: Context['agreement']['site'],
   { followers = [], ...first }: Params<'move.check'>,
@@ -119,7 +129,7 @@ function groupOverQuota(
   return undefined
 }
 
-/** What keeps the VM from every host of the site. */
+/** Returns a reason that bars the VM from every host of the site, if there is one. */
 function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {
   const reserved = Object.values(state.reservations).map((each) => ({ id: each.vm, name: each.name }))
   const others = [...Object.values(state.vms), ...reserved]

@@ -1,6 +1,6 @@
 /**
- * Moves of VMs between hosts and sites. Start at move.ts, which checks a move and begins it.
- * host/ runs the two ends of one move, and plans/ runs many moves in order, as for a drain.
+ * Moves VMs between hosts and sites. Start at move.ts, which checks a move and begins it. host/ runs the two ends of
+ * one move, and plans/ runs many moves in order, as for a drain.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { MOVE_COSTS } from './costs.ts'

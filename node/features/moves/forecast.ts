@@ -1,7 +1,7 @@
 /**
  * Measures what a move has to send. move-times.ts turns that into ranges of its bytes, time and downtime.
  *
- * An operator waits, so what can be measured side by side is, and only samples are compared:
+ * An operator waits, so measurements run in parallel where they can, and only samples are compared:
  *
  *   the source captures the disks, which the move needs too ─┬─▶ the source samples the guest's memory ──────────────────┬─▶ figures
  *                                                            └─▶ the destination compares them with what its site holds ─┤
@@ -38,9 +38,12 @@ import { storeCopy } from './host/standby-chunks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The survey of a terabyte takes 20 s, and an operator waits. */
+/** The timeout of the destination's cost estimate. Surveying a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
-/** A replica that takes longer to resolve does not count, and the forecast is too high. */
+/**
+ * The timeout for resolving the VM's replica at the destination. A replica that takes longer is ignored, which makes
+ * the forecast too high.
+ */
 const RESOLVE_MS = COST_MS / 2
 
 /**
@@ -57,14 +60,14 @@ type Plan = {
   readonly limit: number | undefined
   readonly isRunning: boolean
   readonly mode: MoveOptions['mode']
-  /** Why the guest is off meanwhile; empty when it is not. */
+  /** The reason why the guest is off during the move, or an empty string for a live move. */
   readonly whyCold: string
 }
 
-/** At the source. */
+/** Predicts the bytes, the duration and the downtime of a move. Runs at the source. */
 export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<MoveForecast> {
   const { budgets, config, ports } = context
-  // The comparison and the test of the link are bulk data themselves.
+  // The forecast needs traffic budget itself, because the comparison of the disks and the speed test are bulk data.
   const spent = budgets.spentOn(plan.host)
   if (spent !== undefined) refuse({ code: 'BUDGET_SPENT', site: spent })
   const slowness = ports.watchSlowness()
@@ -79,14 +82,15 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const { transfer } = ports.drivers.of(vm.id)
   const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
   const isLive = transfer !== undefined && plan.isRunning && plan.whyCold === ''
-  // A question about the memory alone has the destination test the link. It remembers the result.
+  // A request without images makes the destination only test the link. The destination caches the result.
   const tested = isLive ? yield* spawn(askCost([], memoryBytes)) : undefined
   function* testedSpeed(): Routine<number | null> {
-    // A failure shows again when the disks are compared.
+    // A failure is ignored here, because it occurs again when the disks are compared.
     const link = tested && (yield* attempt(tested.join()))
     return link?.ok === true ? link.value.bytesPerSecond : null
   }
-  // Inside a site this test decides how the move sends the memory. It ends before the capture, beside which a fast link would seem slow.
+  // Inside a site, the speed test decides how the move sends the memory. The test must end before the capture begins,
+  // because a fast link would seem slow during the capture.
   const isDirect = mayBeDirect(context, vm, plan) && ((yield* testedSpeed()) ?? 0) >= DIRECT_BYTES_PER_S_MIN
   const captured = yield* attempt(capture(context, vm))
   if (!captured.ok) refuse(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host)))
@@ -95,19 +99,20 @@ export function* forecast(context: Context, vm: SiteVm, plan: Plan): Routine<Mov
   const sampled = isLive
     ? yield* spawn(estimateMemory(context, vm, { to: plan.host, images, isDirect }))
     : undefined
-  // A destination of an earlier version would begin a second test, and each would find half of the link.
+  // The speed test must end first. A destination of an older release would start a second test, and each test would
+  // measure half of the link.
   if (context.agreement.mesh.level < FAST_DISKS) yield* testedSpeed()
   const cost = yield* attempt(askCost(images, 0))
   if (!cost.ok) refuse(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host)))
   const memory = sampled && (yield* sampled.join())
   const bytesPerSecond = cost.value.bytesPerSecond ?? (yield* testedSpeed())
-  // Where one host waits for the other, the slower one decides.
+  // The slower host sets the pace, because each host waits for the other.
   const slowest = Math.max(slowness(), cost.value.slowness ?? 0)
   const measured = { ...cost.value, bytesPerSecond, overlayBytes, slowness: slowest }
   return forecastOf(context, plan, { measured, memory, memoryBytes })
 }
 
-/** Whether the memory goes from QEMU to QEMU if the link is fast enough. */
+/** Returns whether the memory would go directly from QEMU to QEMU, given a link that is fast enough. */
 function mayBeDirect({ agreement, config, ports }: Context, vm: SiteVm, { host, limit }: Plan): boolean {
   const isSameSite = agreement.mesh.state.peers[host]?.site === config.identity.site
   return isSameSite && limit === undefined && hasDirectStream(ports.drivers.of(vm.id).transfer?.engine(vm.id))
@@ -119,7 +124,7 @@ function atDestination(failure: Failure, vm: string, host: string): Failure {
   return { code: 'MOVE_REFUSED', vm, why, next: `godwit image prune --dry-run on ${host}` }
 }
 
-/** For a running guest whose driver can send it. */
+/** Estimates the bytes of memory that a move sends. The guest must be running, and its driver must support live moves. */
 function* estimateMemory(
   { whenIndexed, ports }: Context,
   vm: SiteVm,
@@ -143,7 +148,8 @@ function* estimateMemory(
     ports.drivers.of(vm.id).transfer?.estimateMemory(vm.id, order, done),
   )
   const wireBytes = Math.round(onWire * memoryBytes)
-  // Without the newest lists, pages count as sent that the move will find on the disks. That is seldom more than half of them.
+  // Without the newest block lists, the estimate includes pages that the move will find on the disks and not send.
+  // These are seldom more than half of the pages.
   const unsureBytes = isListed || isDirect ? 0 : wireBytes / 2
   return {
     usedBytes: used * memoryBytes,
@@ -156,9 +162,9 @@ function* estimateMemory(
 
 type Findings = {
   readonly measured: Answer<'move.cost'> & { readonly overlayBytes: number; readonly slowness: number }
-  /** Undefined if the move sends no memory. */
+  /** The estimate for the guest's memory, or `undefined` if the move sends no memory. */
   readonly memory: MemoryCost | undefined
-  /** This is the size of the guest's whole memory. */
+  /** The size of the guest's whole memory. */
   readonly memoryBytes: number
 }
 
@@ -173,7 +179,8 @@ function forecastOf(
   const figures = figuresOf({
     ...measured,
     bytesPerSecond,
-    // The smoothed round trip remembers full queues and busy hosts for minutes, and the guest is paused while the queues are empty.
+    // The minimum round-trip time is used, because the guest is paused while the link's queues are empty. The smoothed
+    // value still reflects full queues and busy hosts for minutes.
     rttMs: ports.transport.minRttMs?.(host) ?? ports.transport.rttMs(host) ?? 0,
     takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
@@ -185,11 +192,14 @@ function forecastOf(
   return { host: nameOfPeer(context, host), ...figures, rounds, atOnce, mode, whyCold }
 }
 
-/** One to the leader, and one from there to the other voters. Inside a site round trips do not matter. */
+/**
+ * Returns the round trips needed to commit the `take` entry: one to the mesh's leader, and one from the leader to the
+ * other voters. Inside a site, round trips are negligible.
+ */
 const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =>
   Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
 
-/** The images save a move most of its work, if one follows the forecast. */
+/** Discards the images only after KEPT_MS, because they save most of the work if a move follows the forecast. */
 function discardLater({ ports, retention }: Context, images: readonly ImageId[]): void {
   ports.clock.after(KEPT_MS, () => retention.discard(images))
 }
@@ -203,7 +213,10 @@ function* capture({ ports }: Context, vm: SiteVm): Routine<{ images: DiskState; 
 }
 
 export const DESTINATION_FORECAST = {
-  /** At the destination. */
+  /**
+   * Estimates the bytes that this host would have to fetch for a move, and the speed of the link. Runs at the
+   * destination.
+   */
   *'move.cost'(context, { params }) {
     const { agreement, ports, retention, speeds } = context
     const { sites, peers } = agreement.mesh.state
@@ -211,7 +224,8 @@ export const DESTINATION_FORECAST = {
     const slowness = ports.watchSlowness()
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
-    // The question about the link alone must not pay for these a second time.
+    // A request that only tests the link skips resolving the replica and storing the standby copy, so that this work is
+    // not done twice.
     const hasDisks = params.images.length > 0
     if (hasDisks) yield* within(RESOLVE_MS, context.points.resolver.resolveNewest(params.vm))
     const standbyImages = hasDisks ? yield* storeCopy(ports.drivers, params.vm) : []
@@ -220,7 +234,7 @@ export const DESTINATION_FORECAST = {
     let wholeBytes = 0
     for (const each of params.images.filter(({ image }) => image !== BLANK.image)) {
       const cost = yield* costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from)
-      // Only a manifest that was fetched for the forecast has no other use.
+      // The manifest is discarded only if it was fetched for this forecast. Otherwise it has another use.
       if (cost.manifestBytes > 0) discardLater(context, imagesOf([each]))
       sum.wireBytes += cost.wireBytes
       sum.unsureBytes += cost.unsureBytes
@@ -236,7 +250,8 @@ export const DESTINATION_FORECAST = {
     const measured = { bytesPerSecond: speed ?? null, slowness: slowness() }
     if (sum.wireBytes < RATE_BYTES_MIN || methodOf(speed ?? 0).kind === 'blocks')
       return { ...sum, ...measured }
-    // A download changes to whole chunks once it has seen how fast the link is. Busy CPUs may hide that from it.
+    // On a fast link, a download switches from blocks to whole chunks once it has measured the speed. Busy CPUs may
+    // prevent the switch, so the difference counts as uncertain.
     const unsureBytes = wholeBytes - sum.wireBytes + sum.unsureBytes
     return { wireBytes: wholeBytes, comparedBytes: 0, unsureBytes, ...measured }
   },

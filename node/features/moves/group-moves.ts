@@ -1,6 +1,7 @@
 /**
- * How a `together` group moves: one member goes ahead, and the others join it. A member may go ahead only of those that the same plan
- * moves after it, and only to a place that takes them all. If one of their moves fails, the rule is broken, and reported as that.
+ * Checks the moves of a `together` group: one member goes ahead, and the other members follow. A member may go ahead
+ * only of members that the same plan moves later, and only to a destination with room for all of them. If one of their
+ * moves fails, the rule is reported as broken.
  */
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { firstDefined } from '../../base/collections.ts'
@@ -25,7 +26,8 @@ import { tryToCatchUp } from '../../toolkit/logs.ts'
 import type { Context } from './context.ts'
 
 /**
- * At the VM's host. It refuses a move to another site that would leave members behind; inside the site the leader does.
+ * Returns the members of the VM's `together` groups that will follow it. Runs at the VM's host. It refuses a move to
+ * another site that would leave members behind. For a move inside the site, the leader makes that check.
  *
  * @param along The other VMs of a dry run, which has no plan.
  */
@@ -68,7 +70,10 @@ export function* followersOf(
   }))
 }
 
-/** The VMs that a plan still has to move besides this one. The step of one that has arrived ends a moment later. */
+/**
+ * Returns the VMs that this VM's plans still have to move. A VM that has just arrived is left out, although its step
+ * ends only a moment later.
+ */
 const plannedWith = ({ plans = {}, vms }: SiteState, { id }: SiteVm): string[] =>
   Object.values(plans)
     .map(({ steps }) => steps.filter((step) => !isOver(step) && vms[step.subject]?.ended?.m !== step.job))

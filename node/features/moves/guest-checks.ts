@@ -5,7 +5,7 @@ import { guestOf } from '../vms/access.ts'
 import type { Handlers } from './context.ts'
 
 export const GUEST_CHECKS = {
-  /** On the VM's new host. */
+  /** Runs the checks once, on the VM's new host. */
   *'guest.check'(context, { params }) {
     const { agreement, config, ports, vms } = context
     const { checks, name } = params

@@ -1,4 +1,7 @@
-/** Events and the audit of journals; start with list.ts. Other peers ask for them, so they load without the rest of monitoring. */
+/**
+ * Serves events and the audit of journals; start with list.ts. Other peers request events, so this feature loads
+ * without the rest of monitoring.
+ */
 import type { Feature } from '../../../toolkit/feature.ts'
 import type { Context } from '../context.ts'
 import { JOURNALS } from './journal-checks.ts'

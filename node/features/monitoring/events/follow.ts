@@ -1,6 +1,6 @@
 /**
- * Tells a follower of events as they come: of journals that this peer has at once, of others every OTHERS_MS. With each event goes where to
- * continue after it, so that a client that was disconnected misses none and gets none twice.
+ * Streams events to a client. Events of local journals are sent at once, and other journals are polled every OTHERS_MS.
+ * Each event carries a resume position, so that a client that reconnects misses no event and gets none twice.
  */
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { journalKey, positionIn, type Positions, printPositions } from '../../../base/events/positions.ts'
@@ -12,11 +12,12 @@ import { matcher, positionsAfter } from './list.ts'
 import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
 import type { Context } from '../context.ts'
 
-/** Journals of other sites are not copied here, so this peer polls them. */
+/** The polling interval for the journals of other sites, which are not copied to this peer. */
 const OTHERS_MS = 10_000
 
 /**
- * Follows until the returned function is called. A bug ends only this stream, and calls `onFailure`.
+ * Calls `follower` for each new event until the returned function is called. A bug ends only this stream, and calls
+ * `onFailure`.
  *
  * @throws GodwitError for a peer, site or VM that is not known.
  */
@@ -77,7 +78,10 @@ export function followEvents(
     }
   }
 
-  /** A journal may be read here and at another peer at the same time. Only the first answer counts. */
+  /**
+   * Passes new events to the follower. A journal may be read locally and at another peer at the same time, and only the
+   * first answer counts.
+   */
   function deliver(before: Positions, news: News): void {
     const current = new Set(
       [...news.positions.keys()].filter((key) => before.get(key) === positions.get(key)),
@@ -92,7 +96,10 @@ export function followEvents(
   }
 }
 
-/** A stream stays with the VM and the peer that its names meant at its start, also when namesakes appear. */
+/**
+ * Resolves the names of the VM and the peer to ids, so that a stream stays with them if another VM or peer later gets
+ * the same name.
+ */
 function idsOf(
   context: Context,
   typed: Pick<Params<'events'>, 'peer' | 'vm'>,

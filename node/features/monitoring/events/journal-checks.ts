@@ -1,4 +1,7 @@
-/** `godwit audit`: the journals that this peer has, and whether they are as their peers signed them. */
+/**
+ * Handles `godwit audit`: lists the journals that this peer stores, and verifies that they are as their peers signed
+ * them.
+ */
 import type { JournalCheck } from '../../../../storage/journal.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
 import type { JournalCheckView, JournalView } from '../../../rpc/views.ts'
@@ -22,7 +25,7 @@ export const JOURNALS = {
   'audit.list': listJournals,
 } satisfies Handlers
 
-/** The journals that this peer has: its own, and copies. */
+/** Returns this peer's own journal and its copies of other peers' journals. */
 function* listJournals(context: Context): Routine<JournalView[]> {
   const { history, config } = context
   yield* history.load()

@@ -1,4 +1,4 @@
-/** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
+/** Finds the events that match an operator's filters, for `godwit events` and the event stream of the status endpoint. */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
@@ -15,11 +15,14 @@ import type { Context, Handlers } from '../context.ts'
 
 type Query = Params<'events'>
 
-/** Half of what an answer to another peer may have: texts may need escapes. */
+/**
+ * The limit for the events in an answer to another peer. It is half of what an answer may hold, because texts may need
+ * escaping.
+ */
 const ANSWER_LENGTH_MAX = 200 * 1024
 
 export const EVENT_LIST = {
-  /** With `after`, the oldest that follow; else the newest. */
+  /** Returns the newest events, or with `after` the oldest events that follow that position. */
   *events(context, { params, hops }) {
     const { after, limit, since, whole } = params
     const { matches, ofPeer } = matcher(context, params)
@@ -34,27 +37,28 @@ export const EVENT_LIST = {
     const own = show(yield* context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }))
     if (hops > 0) return withinAnswer(own)
     if (!whole) return own
-    // At another site the same name may mean another VM.
+    // The VM's name is resolved to its id here, because at another site the same name may mean another VM.
     const vm = params.vm === undefined ? undefined : findVm(context, params.vm)
     const others = yield* askOthers(
       context,
       vm?.ok === true ? { ...params, vm: vm.value.id } : params,
       ofPeer,
     )
-    // The copy of a journal may lack events that its own peer has reported.
+    // Both lists are merged by event id, because the local copy of a journal may lack events that the journal's own
+    // peer has reported.
     const once = new Map([...others, ...own].map((event) => [event.id, event]))
     return [...once.values()].toSorted((a, b) => compare(a.at, b.at)).slice(-limit)
   },
 } satisfies Handlers
 
-/** @param after Printed positions, or the id of the last event that the client has seen. */
+/** @param after Serialized journal positions, or the id of the last event that the client has seen. */
 export function* positionsAfter({ history }: Context, after: string): Routine<Positions> {
   return parsePositions(after) ?? (yield* history.positionsAfter(after))
 }
 
 const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
 
-/** The newest that fit. */
+/** Returns the newest events that fit into one answer. */
 function withinAnswer(events: readonly EventView[]): EventView[] {
   let length = 0
   const first = events.findLastIndex((event) => (length += JSON.stringify(event).length) > ANSWER_LENGTH_MAX)
@@ -85,7 +89,7 @@ export function matcher(
   }
 }
 
-/** Also a peer that was removed. */
+/** Returns a predicate for the named peer, which may also be a removed peer. */
 function peersNamed(context: Context, typed: string): (peer: PeerId) => boolean {
   const found = findPeer(context, typed)
   if (found.ok) return (peer) => peer === found.value.id
@@ -102,7 +106,10 @@ function peersAt(context: Context, typed: string): (peer: PeerId) => boolean {
   return (peer) => (state.peers[peer] ?? state.removed?.[peer])?.site === site
 }
 
-/** Of a VM that is not known any more, events are found by the name that it had. */
+/**
+ * Returns a predicate for the events about a VM. The events of a VM that is not known any more are matched by its
+ * former name.
+ */
 function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entry' | 'peer'>) => boolean {
   const found = findVm(context, typed)
   if (!found.ok && found.failure.code !== 'NOT_FOUND') return refuse(found.failure)
@@ -120,7 +127,8 @@ function aboutVm(context: Context, typed: string): (event: Pick<PeerEvent, 'entr
       )
     const isMove = code === 'move-phase' || code === 'move-attempt-failed' || params['kind'] === 'move'
     const isNamed = isMove ? params['name'] === name : code === 'peer-request' && subject === name
-    // These events have only a name, which means the VM of their peer's site if that has one.
+    // These events carry only a VM name. If the event's site has another VM of that name, the event is about that other
+    // VM.
     return (
       isNamed && !namesakes.some(({ siteId }) => siteId === context.agreement.mesh.state.peers[peer]?.site)
     )

@@ -1,6 +1,7 @@
 /**
- * Events that are new to a follower, by its positions in the journals: those that this peer has, its own and copies, and those of other
- * sites, each from a peer that has them. What happened at a site that was cut off is therefore still new once the site is back.
+ * Finds the events that a client has not seen, using the client's position in each journal. This peer reads its own
+ * journal and its copies, and asks other peers for the journals of other sites. Events of a site that was cut off are
+ * therefore still delivered once the site is back.
  */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { NEWS_SENT_MAX, RECENT_EVENTS_MAX } from '../../../../protocols/limits.ts'
@@ -27,18 +28,21 @@ import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
 import type { Context, Handlers } from '../context.ts'
 
-/** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
+/**
+ * The delay above which an event is marked as late. Smaller delays are normal, because copying takes some seconds and
+ * clocks differ.
+ */
 const LATE_MS = 60_000
 
 export type NewsQuery = Omit<Params<'events'>, 'after' | 'since' | 'limit'>
 export type News = JournalNews<EventView>
 
 export const EVENT_NEWS = {
-  /** Without positions it says where the journals end now. */
+  /** Returns the events after the given positions. Without positions, it returns the current ends of the journals. */
   *'events.news'(context, { hops, params }) {
     const { limit, positions: text, ...query } = params
     const known = text === undefined ? undefined : parsePositions(text)
-    // Another peer names the journals that it asks for.
+    // A request from another peer covers only the journals for which it gives positions.
     if (hops > 0) {
       const positions = known ?? new Map<string, Position>()
       const only = new Set(positions.keys())
@@ -82,7 +86,10 @@ function showNews(context: Context, event: PeerEvent): EventView {
   }
 }
 
-/** Of journals that are not here, or whose copy cannot have the newest events. `positions` of the answer has only those that changed. */
+/**
+ * Asks other peers for the new events of journals that this peer lacks, or whose local copy may be outdated.
+ * `positions` in the result has only the positions that changed.
+ */
 export function* newsElsewhere(context: Context, query: NewsQuery, positions: Positions): Routine<News> {
   const { config, history, ports } = context
   const connected = new Set(ports.transport.connected())
@@ -115,12 +122,15 @@ export function* newsElsewhere(context: Context, query: NewsQuery, positions: Po
       next.set(key, laterOf(next.get(key) ?? position, position))
     }
   })
-  // Two peers that have the same journal report the same events.
+  // Duplicates are removed, because two peers that store the same journal report the same events.
   const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
   return { events: [...events.values()], positions: next, isWhole }
 }
 
-/** Where the journals end. For an unreachable peer, start at the last contact, so that its later events arrive when it reconnects. */
+/**
+ * Returns the positions at the current ends of the journals. The position for an unreachable peer is the last contact,
+ * so that its later events arrive when it reconnects.
+ */
 export function positionsNow({ agreement, observation, ports }: Context): Positions {
   const nowMs = ports.clock.wallMs()
   return new Map([

@@ -1,6 +1,7 @@
 /**
- * Events that this peer has neither in its journal nor in a copy. For each site that it lacks, one of its peers is asked, which has the journals of
- * its site. For peers of which none is connected, those peers are asked that keep their journals.
+ * Fetches the events that are neither in this peer's journal nor in its journal copies. One peer of each such site is
+ * asked, because it has all journals of its site. If no peer of a site is connected, the peers that keep copies of its
+ * journals are asked.
  */
 import { z } from 'zod'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -13,9 +14,15 @@ import { ask } from '../../../toolkit/ask.ts'
 import { farHoldersOf } from '../../../toolkit/journal-copies.ts'
 import type { Context } from '../context.ts'
 
-/** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
+/**
+ * The timeout of a request for events. It allows for two round trips over a slow link, and an answer of 200 KB at 2
+ * Mbit/s.
+ */
 export const WAIT_MS = 3_000
-/** A journal is copied to the first of its possible holders, or to the second if its peer could not reach the first. */
+/**
+ * The number of a journal's possible holders that are asked. A journal is copied to the first holder, or to the second
+ * if its peer could not reach the first.
+ */
 const HOLDERS_ASKED = 2
 
 /** @param isWanted Whether the events of a peer are asked for. */
@@ -32,7 +39,10 @@ export function* askOthers(
   return outcomes.flatMap((each) => (each.ok && z.array(eventView).safeParse(each.value).data) || [])
 }
 
-/** Whom to ask, and for the journals of which peers. `isHere`: whether this peer has the newest events of a peer. */
+/**
+ * Returns the peers to ask, each with the peers whose journals it is asked for.
+ * @param isHere Returns whether this peer already has the newest events of a peer.
+ */
 export function sourcesOf(
   context: Pick<Context, 'agreement' | 'config' | 'observation'>,
   isWanted: (peer: PeerId) => boolean,

@@ -15,7 +15,7 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
     id,
     at: new Date(atMs).toISOString(),
     ...journal,
-    // Nothing happens on a host that sleeps, so the copy of its journal is whole.
+    // A sleeping host writes no events, so the copy of its journal is complete and is shown without an age.
     ...(context.observation.liveness.isAsleep(peer) && { copiedAt: null }),
     ...(place !== undefined && { place }),
     level: levelOf(entry),
@@ -30,7 +30,10 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
 const rowOf = ({ code = '' }: JournalEntry): Row<never> | undefined =>
   Object.hasOwn(EVENTS, code) ? EVENTS[code as keyof typeof EVENTS] : undefined
 
-/** Of the events whose subject may be anything: their sentence begins with the request. */
+/**
+ * Extracts the kind of subject from an event that can have any subject. The text of such an event begins with the name
+ * of the request.
+ */
 const NOUN = /^(vm|image|peer|site|job|token|raft)\b/
 
 function subjectOf({ agreement }: Context, entry: JournalEntry): EventView['subject'] {

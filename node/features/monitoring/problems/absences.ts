@@ -1,6 +1,7 @@
 /**
- * The rows that keep "All is well" true: each VM that is not as it is wanted, and each site whose state is unknown, is in one of
- * them, unless another row names the cause.
+ * Defines the catch-all problems that keep `godwit status` from wrongly printing "All is well". Each VM that is not in
+ * its desired state, and each site whose state is unknown, matches one of these rows unless another row names the
+ * cause.
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { listed } from '../../../base/text.ts'
@@ -26,7 +27,10 @@ import { forAbandoned } from './refusals.ts'
 import { forMoving, forStopped, forStranded, remedy } from './remedies.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 
-/** A site without a leader publishes nothing, unless another of its peers speaks for it. */
+/**
+ * The age of its last report from which a reachable site counts as leaderless. A site without a leader publishes no
+ * digest, unless another of its peers publishes in the leader's place.
+ */
 const UNREPORTED_MS = 60_000
 
 export const hasLostGroup = ({ lostGroups = [] }: Known, site: string): boolean =>
@@ -56,7 +60,7 @@ const hasKnownCause = (vm: VmView): boolean =>
 
 type Gap = 'deleting' | 'moving' | 'stopping' | 'restarting' | 'off' | 'starting'
 
-/** How a VM differs from what is wanted of it. */
+/** Returns how a VM differs from its desired state, or `undefined` if it does not differ. */
 function gapOf({ deleting, job, state, wanted }: VmView): Gap | undefined {
   if (deleting) return 'deleting'
   if (wanted === 'stopped')
@@ -130,7 +134,8 @@ export const ABSENCES = {
       return `No other host starts ${vm.name} by itself.${refused(refusal && describeFailure(refusal))} If it has no copy or replica, godwit vm delete ${placeOf(vm)} --force gives it up. You can then restore it from a backup.`
     },
     ...remedy((vm: VmView, known) =>
-      // Without a leader at its site, a failover would make a fork elsewhere. After a recovery the new host takes a while to lead.
+      // No failover is advised while the VM's site has no leader, because it would create a fork at another site. That
+      // includes the time after a recovery until the new host leads.
       hasLostGroup(known, vm.site) || known.unledSites?.includes(vm.site)
         ? {
             next: vmCommand('points', [vm]),
@@ -195,7 +200,7 @@ export const ABSENCES = {
     of: withGap('deleting'),
     title: vmsThat('is not deleted yet', 'are not deleted yet'),
     text: statesOf,
-    // By id, because the name may belong to a new VM by the time that this is typed.
+    // The command uses the VM's id, because the name may belong to a new VM by the time that the operator types it.
     next: ([{ id }]) => ['godwit', 'vm', 'delete', id],
     does: () => 'wait for the deletion, or learn what holds it up',
   }),

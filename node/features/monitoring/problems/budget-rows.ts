@@ -1,4 +1,4 @@
-/** Problems with the monthly budgets of links. */
+/** Defines the problems with the monthly traffic budgets of sites. */
 import { budgetSentence, minuteOf } from '../../../rpc/budget-text.ts'
 import type { SiteView } from '../../../rpc/views.ts'
 import { type Cases, isOut, type Known, namesOf, row } from './row.ts'

@@ -1,4 +1,4 @@
-/** Problems with data that a host's disk has damaged, and that no other peer has supplied so far. */
+/** Defines the problems with data that a host's disk has damaged, and that no other peer has supplied so far. */
 import { listed } from '../../../base/text.ts'
 import type { PeerView } from '../../../rpc/views.ts'
 import { isOut, type Known, placeOf, placesOf, row } from './row.ts'
@@ -8,7 +8,7 @@ type Harmed = PeerView & { readonly damage: NonNullable<PeerView['damage']> }
 const harmed = ({ peers }: Known): Harmed[] =>
   peers.filter((peer): peer is Harmed => peer.damage !== undefined && !isOut(peer))
 
-/** A report names only the first VMs and points. */
+/** Appends the number of omitted names, because a damage report lists only the first VMs and recovery points. */
 const withRest = (names: readonly string[], total: number, what: string): string[] =>
   total > names.length ? [...names, `${total - names.length} more ${what}`] : [...names]
 

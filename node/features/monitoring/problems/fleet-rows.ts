@@ -1,4 +1,4 @@
-/** Problems of fleets: rollouts that have stopped, and sites that cannot take part. */
+/** Defines the problems of fleets: rollouts that have stopped, and sites that cannot take part. */
 import { listed } from '../../../base/text.ts'
 import type { FleetSiteView, FleetStatus } from '../../../rpc/operations/rollouts.ts'
 import { cannotUpdate, hasOutsider, hasStopped, hasUnproven } from '../../../state/fleet-troubles.ts'

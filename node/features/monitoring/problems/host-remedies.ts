@@ -1,9 +1,9 @@
-/** The commands that mend a host, or put it back in service for a VM that needs it. */
+/** Chooses the commands that repair a host, or put it back in service for a VM that needs it. */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { isOut, type Known, placeOf, type Remedy } from './row.ts'
 import type { Place } from '../../../toolkit/lookup.ts'
 
-/** Undefined while all hosts of the VM's site are in service. */
+/** Returns the remedy for a host at the VM's site that is out of service, or `undefined` if all hosts are in service. */
 export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
   const why = vm.copy?.why ?? ''
   const near = peers.filter(({ site }) => site === vm.site)
@@ -25,7 +25,10 @@ export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
   return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
 }
 
-/** Advises to give a VM up only when no host sleeps, because such a host was not asked what it holds. */
+/**
+ * Returns the advice to give up a VM only if no host sleeps. Otherwise it advises waking the host, which has not been
+ * asked whether it holds a replica.
+ */
 export function lastResort({ peers }: Known, giveUp: Remedy): Remedy {
   const asleep = peers.find(({ state }) => state === 'asleep')
   if (asleep === undefined) return giveUp
@@ -76,7 +79,10 @@ export function forFailingHost(host: PeerView, { peers }: Known): Remedy {
   }
 }
 
-/** Undefined unless a site was refused because it is limited. */
+/**
+ * Returns the `site grant` command if `why` says that a site was refused because it is limited, and otherwise
+ * `undefined`.
+ */
 export function forGrant(why: string | undefined, { peers, sites }: Known): Remedy | undefined {
   const [, site, other] = /site (\S+) is limited, and this concerns site ([\w-]+)/.exec(why ?? '') ?? []
   const on = peers.find(

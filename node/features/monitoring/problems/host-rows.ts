@@ -1,4 +1,4 @@
-/** Problems of hosts: silence, disks, hardware, hypervisors and networks. */
+/** Defines the problems of hosts: unreachable hosts, disks, hardware, hypervisors and networks. */
 import { DEFAULT_POOL, POOL_COVERED } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'
@@ -34,7 +34,10 @@ const checksText = ({ failedChecks = [], name: host }: PeerView): string =>
 const isNeeded = ({ vms }: Known, { id }: PeerView): boolean =>
   vms.some(({ deleting, hostId, wanted }) => hostId === id && (wanted === 'running' || deleting))
 
-/** What happens to the armed VMs of a host that does not answer. Only a peer of their site has its log, and so a `why`. */
+/**
+ * Describes what happens to the armed VMs of a host that does not answer. `copy.why` is known only to peers of the VMs'
+ * site, because only they have its log.
+ */
 const armedText = (vms: readonly VmView[]): string =>
   [...Map.groupBy(vms, ({ copy }) => copy?.why || `${copy?.at} takes it over if its site has a majority`)]
     .slice(0, 4)
@@ -45,7 +48,7 @@ const armedText = (vms: readonly VmView[]): string =>
     )
     .join('')
 
-/** Hosts that have no KVM, although no operator has configured another accelerator. */
+/** Returns the hosts that have no KVM, although no operator has configured another accelerator. */
 const withoutKvm = ({ peers }: Known): PeerView[] =>
   peers.filter((peer) => peer.lacksKvm === true && !isOut(peer))
 
@@ -74,7 +77,7 @@ function fullness({ diskFreeBytes }: PeerView): string {
       : 'fills up'
 }
 
-/** 80 GiB of 893 GiB are free, and 13 GiB less each day */
+/** Describes a host's free disk space, for example "80 GiB of 893 GiB are free, and 13 GiB less each day". */
 function roomOf(
   { diskBytes, diskFreeBytes, diskGrowthBytes, name, site }: PeerView,
   isNamed: boolean,
@@ -101,7 +104,7 @@ const disk = (level: Level): Row<PeerView> => ({
 export const HOST_ROWS = {
   'silent-host': row<PeerView>({
     level: 'act',
-    // One that was drained is off for maintenance, unless a VM still needs it.
+    // A drained host is assumed to be off for maintenance, so it is a problem only if a VM still needs it.
     of: (known) =>
       known.peers.filter(
         (peer) => isOut(peer) && (!peer.draining || isNeeded(known, peer)) && isReachable(known, peer.site),

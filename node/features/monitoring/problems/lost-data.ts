@@ -1,7 +1,7 @@
 /**
- * Volumes and new disks whose data no peer has.
+ * Defines the problems of volumes and new disks whose data no peer has.
  *
- * Invariant: nothing is given up while a host that may have the data is only silent.
+ * Invariant: no remedy gives up data while a host that may have the data is merely unreachable.
  */
 import type { UnmadeDisk } from '../../../rpc/operations/vms.ts'
 import type { VmView } from '../../../rpc/views.ts'

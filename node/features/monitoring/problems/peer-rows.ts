@@ -1,4 +1,4 @@
-/** Problems of the peer that is asked: its place in the mesh, its logs and its signers. */
+/** Defines the problems of the peer that is asked: its membership in the mesh, its logs and its signers. */
 import { listed } from '../../../base/text.ts'
 import type { GroupView, PeerView } from '../../../rpc/views.ts'
 import type { Place } from '../../../toolkit/lookup.ts'

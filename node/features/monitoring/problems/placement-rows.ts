@@ -1,4 +1,4 @@
-/** Problems with where VMs run: broken rules, failed moves, and the steps that a policy advises. */
+/** Defines the problems with the placement of VMs: broken rules, failed moves, and the steps that a policy advises. */
 import { listed } from '../../../base/text.ts'
 import type { Breach } from '../../../placement/breaches.ts'
 import type { JobView } from '../../../rpc/views.ts'
@@ -14,7 +14,7 @@ import {
   timeOf,
 } from './row.ts'
 
-/** How long a move that failed is a problem. */
+/** The time for which a failed move is shown as a problem. */
 const FAILED_MOVE_MS = 24 * 3_600_000
 
 const atSite = ({ name }: Recommended, { status }: Known): string[] =>
@@ -23,7 +23,10 @@ const stepsAt = ([{ name, steps }, ...others]: Cases<Recommended>, one: string, 
   `${steps === 1 ? `A step ${one}` : `${steps} steps ${several}`} at ${name}${others.length > 0 ? `, and more at ${namesOf(others)}` : ''}`
 const recommendedText = ([{ first, held, steps }]: Cases<Recommended>, known: Known): string =>
   `${steps === 1 ? sentence(first, known) : `The first of those that godwit plan shows: ${first}.`}${held && ` It waits because ${held}.`}`
-/** That of this site first. */
+/**
+ * Selects the recommendations of reachable sites, this site's first. `isAsked` chooses between those that need an
+ * operator's confirmation and the rest.
+ */
 const recommended =
   (isAsked: boolean) =>
   (known: Known): Recommended[] =>

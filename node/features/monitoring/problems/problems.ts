@@ -1,8 +1,10 @@
 /**
- * What an operator should look at, from what a peer knows: a row for each kind of problem. Similar ones are joined into one.
- * `godwit status`, /v1/problems and the status page show the same words.
+ * Derives the problems that an operator should look at from this peer's knowledge. Each kind of problem is a row of a
+ * table, and cases of the same kind are joined into one problem. `godwit status`, /v1/problems and the status page show
+ * the same words.
  *
- * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
+ * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that
+ * problem.
  */
 import type { ProblemView, VmView } from '../../../rpc/views.ts'
 import { ABSENCES } from './absences.ts'
@@ -21,7 +23,10 @@ import { VM_ROWS } from './vm-rows.ts'
 
 export type { Known }
 
-/** Within a level, problems are shown in this order: causes before what may follow from them. */
+/**
+ * The table of all problems. Within a level, problems are shown in this order, which puts causes before their possible
+ * consequences.
+ */
 const rows = {
   ...PEER_ROWS,
   ...SITE_ROWS,

@@ -1,7 +1,7 @@
 /**
- * The command for a VM that lacks the copy or the replica that its rule asks for.
+ * Chooses the command to advise for a VM that lacks the standby copy or the replica that its protection rule asks for.
  *
- * Invariant: less protection is advised only where no host can give more, and never for a cause that passes.
+ * Invariant: less protection is advised only if no host can give more, and never for a temporary cause.
  */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { forHosts, makeRoom, forGrant, undoDrain } from './host-remedies.ts'
@@ -9,7 +9,10 @@ import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remed
 import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
 
-/** Parts of the reasons of node/features/failover/pairing/ that end by themselves, or with the state of a host. */
+/**
+ * The patterns of temporary causes among the reasons that node/features/failover/pairing/ reports. Such a cause ends by
+ * itself, or when the state of a host changes.
+ */
 const PASSING = [
   /is (armed after|stopping|being moved|fetching)/,
   /is (unreachable|lost|unknown|asleep|going to sleep|drain|no peer)/,
@@ -35,7 +38,7 @@ export function forUnarmed(vm: VmView, known: Known): Remedy {
   const ofHosts = forHosts(vm, known) ?? forFullStandby(vm, known) ?? forVoters(vm, known)
   if (ofHosts !== undefined || passes(why)) return ofHosts ?? watch(vm)
   if (neighbours(vm, known).length < 2) return withoutFailover(vm)
-  // Its host looks for a better standby by itself, but only among those that the rule names.
+  // The VM's host looks for a better standby by itself, but only among the hosts that the protection rule names.
   const targets = targetsOf(vm, known)
   if (targets === undefined) return watch(vm)
   if (!targets.includes(at) && !targets.includes(`${vm.site}/${at}`)) return withoutFailover(vm)
@@ -62,7 +65,10 @@ export function forLateReplica(vm: VmView, known: Known): Remedy {
   }
 }
 
-/** A standby whose quota or disk is too small for what it has to fetch reports that as the failure of its download. */
+/**
+ * Advises freeing space on a standby whose quota or disk is too small. Such a standby reports the lack of space as the
+ * failure of its download.
+ */
 function forFullStandby({ copy, site }: VmView, { peers }: Known): Remedy | undefined {
   const standby = peerNamed(peers, copy?.at ?? '', site)
   const isFull = /are free for images|its disk may be full|cannot start it yet: .* is full/.test(
@@ -71,14 +77,15 @@ function forFullStandby({ copy, site }: VmView, { peers }: Known): Remedy | unde
   return standby !== undefined && isFull ? makeRoom(standby) : undefined
 }
 
-/** For a site that lacks a vote although its own hosts are in service. */
+/** Returns the remedy for a site that lacks a voter although its own hosts are in service. */
 function forVoters(vm: VmView, known: Known): Remedy | undefined {
   const why = vm.copy?.why ?? ''
   const far = known.peers.filter(({ site }) => site !== vm.site)
   if (far.some((peer) => isOut(peer) && isNamed(peer, why.replace(' cannot vote now', ''))))
     return addWitness(vm, known)
   if (!why.includes('voters that it needs')) return undefined
-  // One of three peers may be configured not to vote. A site of two has a witness already.
+  // A site with three peers may need a witness, because one peer may be configured not to vote. A site with two peers
+  // has a witness already.
   const near = known.peers.filter(({ site }) => site === vm.site)
   if (near.length >= 3 && far.some(isUsable)) return addWitness(vm, known)
   return {
@@ -121,14 +128,20 @@ const withoutFailover = (vm: VmView): Remedy => ({
 
 const watch = (vm: VmView): Remedy => ({ next: vmCommand('show', [vm]), does: 'see whether that has passed' })
 
-/** The replicas of its rule that a host can hold. Undefined while the rule is unknown: `--replica` would replace it unseen. */
+/**
+ * Returns the replica targets of the VM's protection rule that match an existing host. Returns `undefined` while the
+ * rule is unknown, because advising `--replica` would then overwrite the rule blindly.
+ */
 function targetsOf(vm: VmView, known: Known): string[] | undefined {
   const rule = known.details?.get(vm.id)?.protect
   const hosts = otherHosts(vm, known)
   return rule && (rule.replicas ?? []).filter((target) => hosts.some((peer) => isNamed(peer, target)))
 }
 
-/** Adds another site unless one is named, or else the VM's own if that has a second host. */
+/**
+ * Returns the replica targets with a remote site added, unless they already name one. Without a remote host, the VM's
+ * own site is added if it has a second host.
+ */
 function withHolder(vm: VmView, known: Known, targets: readonly string[]): readonly string[] {
   const far = otherHosts(vm, known).filter(({ site }) => site !== vm.site)
   if (far.some((peer) => targets.some((target) => isNamed(peer, target)))) return targets

@@ -1,4 +1,4 @@
-/** Problems with what protects VMs: standby copies, recovery points, replicas and backups. */
+/** Defines the problems with the protection of VMs: standby copies, recovery points, replicas and backups. */
 import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import { listed } from '../../../base/text.ts'
 import type { JobView, VmView } from '../../../rpc/views.ts'

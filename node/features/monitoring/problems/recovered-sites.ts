@@ -1,4 +1,4 @@
-/** What `godwit status` says for a day after `site recover` has taken the VMs of a lost site. */
+/** Builds the text that `godwit status` shows for a day after `site recover` has taken over the VMs of a lost site. */
 import { listed } from '../../../base/text.ts'
 import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 

@@ -1,8 +1,9 @@
 /**
- * The command that lifts what the dry run of `vm failover` or `site recover` has refused. Causes are matched on the text of the refusal.
+ * Chooses the command that removes the cause for which a dry run of `vm failover` or `site recover` was refused. Causes
+ * are matched on the text of the refusal.
  *
- * A failover takes CPUs, memory and NICs from the recovery point, so changing them with `vm set` does not help. It takes the policy,
- * the placement rules and the devices from the current spec, so the advice changes only those.
+ * A failover takes CPUs, memory and NICs from the recovery point, so changing them with `vm set` does not help. It
+ * takes the policy, the placement rules and the devices from the current spec, so the advice changes only those.
  */
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
@@ -13,7 +14,10 @@ import { isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
 
 type Reason = { readonly host: PeerView; readonly why: string }
 
-/** What a VM gives up for each cause. `$1` is what the pattern has captured. */
+/**
+ * The `vm set` flag that removes each cause of a refusal, and what the VM loses by it. `$1` stands for the pattern's
+ * first capture.
+ */
 const CHANGES: readonly (readonly [cause: RegExp, flag: string, value: string, loses: string])[] = [
   [/has label ([^\s=]+)=/, '--label', '$1-', 'that label'],
   [/the place is taken by/, '--apart', 'none', 'the rules that keep it apart'],
@@ -22,7 +26,10 @@ const CHANGES: readonly (readonly [cause: RegExp, flag: string, value: string, l
   [/(no|given?) device/, '--device', '', 'its devices'],
 ]
 
-/** Returns undefined if nothing has to change first: a failover wakes a sleeping host itself, and its other refusals are temporary. */
+/**
+ * Returns the remedy for a refused failover, or `undefined` if nothing has to change first. A failover wakes a sleeping
+ * host itself, and its other refusals are temporary.
+ */
 export function forRefusedFailover(vm: VmView, refusal: Failure, known: Known): Remedy | undefined {
   const text = describeFailure(refusal)
   if (text.includes('is pinned'))
@@ -50,7 +57,7 @@ export function forRefusedFailover(vm: VmView, refusal: Failure, known: Known): 
   }
 }
 
-/** For a site whose last host was removed. */
+/** Returns the remedy for a site whose last host was removed. */
 export function forAbandoned(site: string, known: Known): Remedy {
   if (known.unrecoverable?.has(site))
     return lastResort(known, {
@@ -76,7 +83,7 @@ function reasonsIn(text: string, site: string, { peers }: Known): Reason[] {
   })
 }
 
-/** These come first, because they cost the VM nothing. */
+/** Returns a remedy that changes a host. Such remedies are preferred, because the VM loses nothing by them. */
 function forHost({ host, why }: Reason): Remedy | undefined {
   if (host.draining && why.includes('drain')) return undoDrain(host)
   if (why.includes('disk is full')) return makeRoom(host)

@@ -1,4 +1,7 @@
-/** The command that leads out of a problem of a VM, where that depends on the cause. Causes are matched on the text of the VM's host. */
+/**
+ * Chooses the command that resolves a VM's problem, where the command depends on the cause. Causes are matched on the
+ * text that the VM's host reports.
+ */
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
@@ -29,7 +32,7 @@ import {
 import { isOldHostBack, isOnSpare, type TakenVm } from './takeovers.ts'
 import { BARRED } from '../../../vm/barred.ts'
 
-/** The part of a row that says what to type, for the first of its cases. */
+/** Builds the fields of a problem row that tell the operator what to type, from the remedy for the row's first case. */
 export const remedy = <C>(
   of: (one: C, known: Known) => Remedy,
 ): Pick<Row<C>, 'does' | 'isApart' | 'next' | 'on'> => ({
@@ -39,13 +42,16 @@ export const remedy = <C>(
   does: ([one], known) => of(one, known).does,
 })
 
-/** Above the ports of common services, and below those that Linux gives to outgoing connections. */
+/**
+ * The range of ports that are suggested for forwards. It lies above the ports of common services, and below Linux's
+ * ephemeral ports.
+ */
 const SPARE_PORTS = { first: 20_000, count: 10_000 }
 
-/** Causes of a failed start that another host may not have. */
+/** Matches the causes of a failed start that another host may not have. */
 const OF_HOST = /port .* in use|bridge|(host|,) has no |cannot (have device|use runtime)/
 
-/** Whether its remedy builds on its spec or its rule. */
+/** Returns whether the remedy for a VM depends on its spec or its protection rule. */
 export function needsDetail(vm: VmView): boolean {
   if (isLost(vm)) return vm.hostState === 'removed'
   return (
@@ -63,7 +69,10 @@ export const lacksHolder = ({ unprotected }: VmView): boolean =>
 export const isDownForJob = (vm: VmView): boolean =>
   vm.job !== '' && vm.wanted === 'running' && vm.state !== 'running' && !hasFailed(vm)
 
-/** In phase uncertain only the destination knows whether it runs the VM, so force is advised only once it has left the mesh. */
+/**
+ * Returns the remedy for a VM that is down for a move. In phase `uncertain` only the destination knows whether it runs
+ * the VM, so `--force` is advised only once the destination has left the mesh.
+ */
 export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
   const on = hostOf([vm])
   const cancel = ['godwit', 'job', 'cancel', vm.job]
@@ -89,7 +98,8 @@ export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
 
 export function forStopped(vm: VmView, known: Known): Remedy {
   const { peers, unrecoverable, vms } = known
-  // The host that has not reported was removed, and its disks with it.
+  // If all remaining peers of the site are alive, the host that has not reported the VM was removed, and its disks are
+  // gone with it.
   if (vm.why === PASSED_ON && peers.every(({ site, state }) => site !== vm.site || state === 'alive'))
     return !unrecoverable?.has(vm.id)
       ? {
@@ -139,14 +149,15 @@ export function forFailed(vm: VmView, known: Known): Remedy {
   const canMove =
     verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
     otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
-  // This comes before a move, because the port may be taken on the other hosts too.
+  // Another port is advised before a move, because the port may be in use on the other hosts too.
   const forwards = withSparePort(vm, known)
   if (forwards !== undefined)
     return {
       next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
       does: `give it another port, unless you stop what has that one${canMove ? ' or move the VM' : ''}`,
     }
-  // QEMU does not always say what its host lacks, and placement does.
+  // Placement's reason for refusing the current host is added, because QEMU's error does not always say what the host
+  // lacks.
   const why = `${vm.why}, ${verdicts?.find(({ isPresent }) => isPresent)?.refusal ?? ''}`
   if (canMove && OF_HOST.test(why))
     return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
@@ -159,7 +170,10 @@ export function forFailed(vm: VmView, known: Known): Remedy {
   }
 }
 
-/** `--nic` replaces all cards, so the command repeats those that stay. */
+/**
+ * Advises switching the NICs on a missing bridge to NAT. `--nic` replaces all NICs, so the command repeats the
+ * unchanged NICs.
+ */
 function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy | undefined {
   const nics = details?.get(vm.id)?.spec.nics ?? []
   if (!nics.some((nic) => nic.bridge === bridge)) return undefined
@@ -174,7 +188,7 @@ function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy |
   }
 }
 
-/** The reverse of node/cli/commands/nic-flag.ts. */
+/** Formats a NIC as the value of `--nic`, which node/cli/commands/nic-flag.ts parses. */
 function nicFlag(nic: Partial<VmSpec['nics'][number]>): string {
   const values = {
     bridge: [nic.bridge],
@@ -201,7 +215,11 @@ export const sealAgain = (vm: VmView): Remedy => ({
 const takenPortOf = ({ why }: VmView): string | undefined =>
   /port (\d+\/\w+) of its host is in use/.exec(why)?.[1]
 
-/** All that `--forward` replaces. The new port differs from VM to VM, and from one attempt to the next if it is taken too. */
+/**
+ * Returns the VM's port forwards with another port in place of the port that is in use. All forwards are returned,
+ * because `--forward` replaces the whole list. The new port differs from VM to VM, and from one attempt to the next if
+ * it is in use too.
+ */
 function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
   const taken = takenPortOf(vm)
   const forwards = details?.get(vm.id)?.spec.nics.find((nic) => nic.forwards?.length)?.forwards ?? []
@@ -213,7 +231,7 @@ function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
   )
 }
 
-/** The newest state that is known of the VM. */
+/** Returns the remedy for a VM whose disks are missing: the command that brings back its newest known state. */
 export function forMissingDisks(vm: VmView, known: Known): Remedy {
   const giveUp = {
     next: vmCommand('delete', [vm], '--force'),
@@ -227,7 +245,7 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
       next: vmCommand('failover', [vm], '--force'),
       does: 'run it from its copy, if the disks are lost',
     }
-  // A host restores nothing into a folder that it does not know.
+  // The host is repaired first, because it restores nothing into a disks folder that it does not recognize.
   const host = known.peers.find(({ id }) => id === vm.hostId)
   if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
   if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
@@ -241,7 +259,7 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
   return fromBackup(vm, known) ?? giveUp
 }
 
-/** For a VM whose host was removed, at a site that has a leader. */
+/** Returns the remedy for a VM whose host was removed, at a site that has a leader. */
 export function forStranded(vm: VmView, known: Known): Remedy {
   const next = vmCommand('delete', [vm], '--force')
   if (vm.deleting) return { next, does: 'end its deletion' }
@@ -250,11 +268,12 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   const refusal = known.refusals?.get(vm.id)
   const lifted = refusal && forRefusedFailover(vm, refusal, known)
   if (lifted !== undefined) return lifted
-  // The log may name a standby whose copy was never made.
+  // The dry run's answer is checked too, because the log may name a standby whose copy was never made.
   const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
   if (!hasNothing && !known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }
-  // A VM that its site still has would be restored on the host that is gone.
+  // The VM must be deleted first, because a backup of a VM that its site still lists would be restored on the removed
+  // host.
   const backup = fromBackup(vm, known)
   const does = backup
     ? `make way for ${backup.next.join(' ')}${backup.on ? `, on ${backup.on.name}` : ''}`
@@ -262,7 +281,10 @@ export function forStranded(vm: VmView, known: Known): Remedy {
   return lastResort(known, { next, does })
 }
 
-/** A VM does not come back while a twin of it runs, such as a fork. */
+/**
+ * Advises deleting a VM whose twin, such as a fork, is running, because the VM cannot be brought back while its twin
+ * runs.
+ */
 function forReplaced(vm: VmView, { vms }: Known): Remedy | undefined {
   const twin = runningTwinOf(vm, vms)
   if (twin === undefined) return undefined
@@ -343,7 +365,7 @@ export const isUsable = (peer: PeerView): boolean => !isOut(peer) && !peer.drain
 export const otherHosts = ({ hostId }: VmView, { peers }: Known): PeerView[] =>
   peers.filter(({ id, witness }) => id !== hostId && !witness)
 
-/** A name without a site means the peer of `site`, or the only one of that name. */
+/** Finds a peer by id or name. A bare name means the only peer of that name, or else the peer of that name at `site`. */
 export function peerNamed(peers: readonly PeerView[], name: string, site: string): PeerView | undefined {
   const named = peers.filter((peer) => [peer.id, peer.name, placeOf(peer)].includes(name))
   return named.length === 1 ? named[0] : named.find((peer) => peer.site === site)

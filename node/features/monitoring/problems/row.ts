@@ -1,4 +1,4 @@
-/** What a row of the table of problems gets and gives, and the words that rows share. */
+/** Defines the inputs and outputs of a row in the table of problems, and the text helpers that the rows share. */
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../../../rpc/views.ts'
 import type { HostVerdict } from '../../../rpc/operations/placement.ts'
@@ -29,25 +29,37 @@ export type Known = {
   readonly fleets?: readonly FleetStatus[]
   readonly recovered?: readonly RecoveredVm[]
   readonly lostGroups?: readonly LostGroup[]
-  /** Sites that have lost a host by removal, and of which no leader is known. The peers with their logs are asked. */
+  /**
+   * The sites from which a host was removed and that have no known leader. The peers that store their logs are asked
+   * for the state of these sites.
+   */
   readonly unledSites?: readonly string[]
-  /** By the id of a stranded VM: why the dry run of its failover has failed. */
+  /** The failure of the failover dry run for each VM on a removed host, keyed by VM id. */
   readonly refusals?: ReadonlyMap<string, Failure>
-  /** By the name of an abandoned site. */
+  /** The result of the `site recover` dry run for each abandoned site, keyed by site name. */
   readonly recoveries?: ReadonlyMap<string, Recovery>
-  /** Sites whose last host was removed with VMs on it. */
+  /** The sites whose last host was removed while it had VMs. */
   readonly abandonedSites?: readonly string[]
-  /** By the id of a VM whose remedy needs it, if its site has answered. */
+  /** The details of the VMs whose remedy needs them, keyed by VM id. A VM is missing if its site has not answered. */
   readonly details?: ReadonlyMap<string, Detail>
-  /** The ids of stranded VMs, and the names of abandoned sites, for which all peers that are awake hold nothing to bring back. */
+  /**
+   * The ids of VMs on removed hosts, and the names of abandoned sites, for which no awake peer holds any data to
+   * recover.
+   */
   readonly unrecoverable?: ReadonlySet<string>
   readonly signers?: readonly SignerView[]
-  /** This host names signers, and an older peer keeps them out of the mesh's log. */
+  /**
+   * Whether this host has signers configured that it cannot publish in the mesh's log, because a peer runs an older
+   * release.
+   */
   readonly hasUnpublishedSigners?: boolean
-  /** Of this site. */
+  /** The placement rules that VMs of this site break. */
   readonly breaches?: readonly Breach[]
   readonly lostVolumes?: readonly Lost[]
-  /** Of this site's leader; and the steps that the leader of any site advises. */
+  /**
+   * The faults and notices from the balancer at this site's leader. `recommended` has the steps that the leader of each
+   * site advises.
+   */
   readonly advice?: Pick<Advice, 'fault' | 'notices'> | undefined
   readonly recommended?: readonly Recommended[]
   /** The id of this site's witness in another site. */
@@ -59,32 +71,38 @@ export type Known = {
 export type Detail = {
   readonly spec: Pick<VmSpec, 'nics'>
   readonly protect?: Protection | undefined
-  /** Whether the place of each rule in `protect.backups` has a backup of the VM; undefined where that is unknown. */
+  /**
+   * Whether the repository of each rule in `protect.backups` has a backup of the VM. An entry is `undefined` if that is
+   * unknown.
+   */
   readonly hasBackups?: readonly (boolean | undefined)[]
-  /** A disk that it is still to get, if no host that may have the data can return. */
+  /** A disk that the VM has yet to get, if no host that may have the disk's data can return. */
   readonly lostDisk?: UnmadeDisk
-  /** The move for which it is down. */
+  /** The move for which the VM is down. */
   readonly move?: Pick<JobView, 'phase' | 'toPeer' | 'toSite'>
-  /** What excludes each host of its site, for a VM that has failed. */
+  /** For a failed VM, the reason why placement excludes each host of its site. */
   readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
 export type Recommended = Recommendation & { readonly name: string }
-/** The site that is to get the VMs of an abandoned one, and why its dry run has found a host for none of them. */
+/**
+ * The site that should get the VMs of an abandoned site. `refusal` says why the dry run has found a host for none of
+ * those VMs.
+ */
 export type Recovery = { readonly to: string; readonly refusal?: string }
 export type Level = ProblemView['level']
 export type Cases<C> = readonly [C, ...C[]]
 export type Row<C> = {
   readonly level: Level
   readonly of: (known: Known) => readonly C[]
-  /** Each case needs a command of its own, so the first few are not joined. */
+  /** Whether each case needs its own command. The first few cases are then shown as separate problems. */
   readonly isApart?: boolean
   readonly title: (cases: Cases<C>, known: Known) => string
   readonly text: (cases: Cases<C>, known: Known) => string
-  /** When it began, or when it happens: in ms, of each case. */
+  /** Returns the time in ms at which a case began. `due` returns the time at which a predicted case will happen. */
   readonly since?: (one: C, known: Known) => number | undefined
   readonly due?: (one: C) => number | undefined
-  /** The host on which to type the command, unless any will do. */
+  /** Returns the host on which to type the command, or `undefined` if any host will do. */
   readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
   readonly next: (cases: Cases<C>, known: Known) => readonly string[]
   readonly does: (cases: Cases<C>, known: Known) => string
@@ -98,7 +116,10 @@ export const placesOf = (all: readonly Place[]): string => listed(all.map(placeO
 export const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
 export const othersOf = ({ sites }: Known): SiteView[] =>
   sites.filter(({ peers, self }) => !self && peers > 0)
-/** Only where `vm resume` helps: not after the watchdog has fired, which sets `health`, nor after the lease has ended. */
+/**
+ * Returns whether a VM is paused in a way that `vm resume` can end. That excludes a pause by the watchdog, which sets
+ * `health`, and a pause after the lease has expired.
+ */
 export const isPaused = ({ copy, health, job, state, wanted, why }: VmView): boolean =>
   state === 'paused' &&
   why !== PAUSED_BY_LEASE &&
@@ -109,13 +130,13 @@ export const isPaused = ({ copy, health, job, state, wanted, why }: VmView): boo
 export const isFenced = ({ state, why }: VmView): boolean => state === 'paused' && why === PAUSED_BY_LEASE
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
-/** The VM because of which a start or a failover of this one fails with TWIN_RUNS. */
+/** Returns the running twin because of which a start or a failover of the given VM fails with TWIN_RUNS. */
 export const runningTwinOf = ({ id }: Pick<VmView, 'id'>, vms: readonly VmView[]): VmView | undefined =>
   vms.find((vm) => vm.id !== id && vm.wanted === 'running' && !isLost(vm) && isSameMachine(vm.id, id))
 
 export const row = <C>(made: Row<C>): Row<C> => made
 
-/** The title of a problem of VMs, from what one of them does and what several do. */
+/** Builds the title of a problem of VMs from a singular and a plural verb phrase. */
 export const vmsThat =
   (one: string, several: string) =>
   (vms: Cases<VmView>): string =>
@@ -127,7 +148,10 @@ export const reasonsOf = (vms: readonly VmView[]): string =>
 
 export const hostOf = ([{ host, site }]: Cases<VmView>): Place => ({ site, name: host })
 
-/** A line with more VMs is hard to read. The others are named once these are mended. */
+/**
+ * The most VMs in one advised command, because a longer command is hard to read. Further VMs are named once the first
+ * ones are fixed.
+ */
 const VMS_TYPED_MAX = 8
 export const vmCommand = (verb: string, vms: readonly VmView[], ...flags: string[]): string[] => [
   'godwit',
@@ -137,7 +161,7 @@ export const vmCommand = (verb: string, vms: readonly VmView[], ...flags: string
   ...flags,
 ]
 
-/** More problems of one kind fill a screen. */
+/** The most cases of one kind that are shown as separate problems. More would fill the screen. */
 export const APART_MAX = 5
 
 export const timeOf = (iso: string | null | undefined): number | undefined =>
@@ -147,7 +171,10 @@ export const thisPeer = (_: unknown, { status }: Known): Place => ({ site: statu
 export const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
 
-/** With a capital and a full stop. The name of a program stays as it is (`qemu-img: …`), and so does one that an operator gave. */
+/**
+ * Capitalizes a text and ends it with a full stop. A leading name keeps its case, whether it names a program
+ * (`qemu-img: …`) or was chosen by an operator.
+ */
 export function sentence(text: string, { jobs, peers, sites, vms }: Known): string {
   const names = [
     ...[...vms, ...peers, ...sites].map(({ name }) => name),

@@ -1,4 +1,4 @@
-/** Problems of whole sites: those that are cut off, and groups that decide nothing. */
+/** Defines the problems of whole sites: sites that are cut off, and Raft groups that cannot commit. */
 import { listed, shownWithSites } from '../../../base/text.ts'
 import type { FleetStatus } from '../../../rpc/operations/rollouts.ts'
 import type { GroupView, SiteView, VmView } from '../../../rpc/views.ts'
@@ -19,9 +19,12 @@ import {
   timeOf,
 } from './row.ts'
 
-/** An election takes a few seconds, and is no problem. */
+/** The time without a leader after which a group is reported. A normal election takes a few seconds. */
 const LEADERLESS_MS = 15_000
-/** An update that cuts its site off has been taken back by then, with the usual deadline and two reboots. */
+/**
+ * The time within which a fleet update that cuts its site off is rolled back, given the default deadline and two
+ * reboots.
+ */
 const UPDATE_MS = 30 * 60_000
 
 export const SITE_ROWS = {
@@ -45,7 +48,7 @@ export const SITE_ROWS = {
     text(sites, known) {
       const fleet = updateOf(known, sites)
       if (fleet === undefined) return cutOffText(sites) + waysBack(known, sites)
-      // No way back is named: the guests still run there, and would run twice.
+      // No failover is advised, because the guests still run at that site and would then run twice.
       return `That began during an update of fleet ${fleet}, which may be the cause. Wait for its deadline: an update that fails is taken back.`
     },
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
@@ -108,11 +111,17 @@ export const SITE_ROWS = {
   }),
 }
 
-/** With a single other site, either of the two may be the one that is cut off. */
+/**
+ * Returns whether this site is cut off from all other sites. It needs at least two other sites, because with only one,
+ * either site may be the one that is cut off.
+ */
 const isAlone = (known: Known): boolean =>
   othersOf(known).length > 1 && othersOf(known).every(isOut) && updateOf(known, othersOf(known)) === undefined
 
-/** The name of the fleet that was updating all these sites when they stopped answering. Undefined after UPDATE_MS of silence. */
+/**
+ * Returns the name of the fleet that was updating all these sites when they stopped answering. Returns `undefined`
+ * after UPDATE_MS of silence.
+ */
 function updateOf({ fleets = [], nowMs }: Known, out: readonly SiteView[]): string | undefined {
   const isIn = (fleet: FleetStatus, { name, outOfSightSince }: SiteView): boolean =>
     nowMs - (timeOf(outOfSightSince) ?? nowMs) < UPDATE_MS &&
@@ -129,7 +138,10 @@ const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
       (group === 'mesh') === isMesh && (missing.length > 0 || (stale && ageMs > LEADERLESS_MS)),
   )
 
-/** For how long a site has missed the last of these voters; undefined if this peer has not. */
+/**
+ * Returns the time since the last of these voters became unreachable, or `undefined` if this peer sees none of them as
+ * unreachable.
+ */
 function missingMs({ nowMs, peers }: Known, site: string, names: readonly string[]): number | undefined {
   const since = peers
     .filter((peer) => peer.site === site && names.includes(peer.name))
@@ -137,7 +149,7 @@ function missingMs({ nowMs, peers }: Known, site: string, names: readonly string
   return since.length === 0 ? undefined : nowMs - Math.max(...since)
 }
 
-/** Why a group decides nothing. */
+/** Explains why a group cannot commit: it has no leader, or too many voters are missing. */
 const without = (missing: readonly string[], whose: string): string =>
   missing.length === 0
     ? `${whose} has no leader.`
@@ -158,14 +170,17 @@ function cutOffText(sites: Cases<SiteView>): string {
   return `${hosts} ${whom} ran when last seen, and ${running === 1 ? 'runs' : 'run'} on without us.`
 }
 
-/** The commands that bring the VMs of lost sites back. */
+/** Describes the commands that bring back the VMs of lost sites. */
 function waysBack(known: Known, sites: readonly SiteView[]): string {
   const isThere = (vm: VmView): boolean => sites.some(({ name }) => name === vm.site)
   const what = sites.length === 1 ? 'the site' : 'a site'
   return (recoveryOf(known, sites) ?? failoverOf(known, what, isThere)) + spareFor(known, sites)
 }
 
-/** Names the command for the first of the VMs that are lost with a host or a site: one that has a replica, if any has. */
+/**
+ * Describes the failover command for one of the VMs on a lost host or site. A VM with a replica is preferred as the
+ * example.
+ */
 export function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
   const lost = vms.filter(isThere)
   const isDown = (each: VmView): boolean => runningTwinOf(each, vms) === undefined
@@ -176,7 +191,7 @@ export function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: Vm
   return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from ${source}.`
 }
 
-/** Undefined unless one of these sites has a VM with replicas. */
+/** Describes the `site recover` command, or returns `undefined` if none of these sites has a VM with replicas. */
 function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string | undefined {
   const vm = vms.find(({ safeAt, site }) => safeAt !== undefined && sites.some(({ name }) => name === site))
   return (
@@ -185,7 +200,10 @@ function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string 
   )
 }
 
-/** Empty unless one site is cut off, and that has a single host with VMs. */
+/**
+ * Describes how to add a spare host if exactly one site is cut off and its only host has VMs. Otherwise it returns an
+ * empty string.
+ */
 function spareFor({ peers }: Known, sites: readonly SiteView[]): string {
   const [host, other] = peers.filter(({ site }) => sites.some(({ name }) => name === site))
   if (host === undefined || other !== undefined || host.vms === 0) return ''

@@ -1,4 +1,7 @@
-/** Which failures this peer's site survives, and what to add. Pure; `godwit status` and the page show the same lines. */
+/**
+ * Works out which failures this peer's site survives, and what the operator should add. The functions are pure. `godwit
+ * status` and the status page show the same lines.
+ */
 import { majorityOf, type SitePeer } from '../../../cluster/agreement/site-majority.ts'
 import { listed } from '../../../base/text.ts'
 import type { SurvivalView, VmView } from '../../../rpc/views.ts'
@@ -10,13 +13,16 @@ type Member = SitePeer & { readonly name: string }
 type Loss = SurvivalView['losses'][number]
 type Majority = ReturnType<typeof majorityOf>
 
-/** By the id of a host. */
+/** Whether the VMs of each host would fit on the other hosts, keyed by host id. */
 export type Rooms = ReadonlyMap<string, NonNullable<Loss['room']>>
 
-/** The worst come first. JSON has all. */
+/** The most host losses that are described in text, the worst first. The JSON output has all of them. */
 const LOSS_LINES_MAX = 5
 
-/** Undefined for a site with one host and no synchronous copy: it has nothing to choose. */
+/**
+ * Returns what the loss of each peer would do to this site. Returns `undefined` for a site with one host and no
+ * synchronous copy, where there is nothing to advise.
+ */
 export function survivalOf(known: Known, rooms: Rooms = new Map()): SurvivalView | undefined {
   const { site } = known.status
   const members = membersOf(known)
@@ -85,13 +91,19 @@ function membersOf({ peers, status: { groups, site } }: Known): Member[] {
   })
 }
 
-/** A witness in another site has no vote while a host is drained, and for a moment after that. */
+/**
+ * Returns the site's remote witness if it has no vote at present. That is the case while a host is drained, and for a
+ * moment afterwards.
+ */
 const idleWitnessOf = ({ witness }: Known, members: readonly Member[]): SitePeer[] =>
   witness === undefined || members.some(({ peer }) => peer === witness)
     ? []
     : [{ peer: witness, kind: 'remote-witness', votes: false, isUp: true }]
 
-/** An armed guest runs while its standby or a majority answers, and only a majority lets the standby take it. */
+/**
+ * Returns what happens to the VMs if one peer is lost. An armed guest runs while its standby or a majority answers, and
+ * the standby can take it over only with a majority.
+ */
 function lossOf({ kind, name, peer }: Member, { holds, needs }: Majority, vms: readonly VmView[]): Loss {
   const keepsMajority = holds && !needs.includes(peer)
   const fateOf = ({ copy, hostId }: VmView): 'failOver' | 'wait' | 'down' | undefined => {
@@ -115,7 +127,7 @@ function headline(site: string, { holds, needs }: Majority): string {
   return `Site ${site} ${needs.length === 0 ? 'keeps its majority after any one failure' : 'can lose its majority with one failure'}.`
 }
 
-/** Peers whose loss has the same result share a line. */
+/** Describes the losses in lines of text. Peers whose loss has the same result share a line. */
 function linesOf(losses: readonly Loss[]): string[] {
   const weight = ({ down, keepsMajority, wait }: Loss): number =>
     (keepsMajority ? 0 : 1e6) + down.length + wait.length

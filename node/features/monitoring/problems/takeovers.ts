@@ -1,19 +1,22 @@
-/** The words for VMs that were taken from a lost host: what happened, what is lost, and where the old disks are. */
+/**
+ * Builds the text for VMs that were taken over from a lost host: what happened, what is lost, and where the old disks
+ * are.
+ */
 import { listed } from '../../../base/text.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 
 export type TakenVm = VmView & { readonly takeover: NonNullable<VmView['takeover']> }
 
-/** More VMs are only counted. */
+/** The most VMs that are described one by one. Further VMs are only counted. */
 const NAMED_MAX = 8
 
 export const isTaken = (vm: VmView): vm is TakenVm => vm.takeover !== undefined
 
-/** Whether its host is a spare, which has the name of the one that it was taken from. */
+/** Returns whether the VM runs on a spare host, which has the same name as the lost host. */
 export const isOnSpare = ({ host, site, takeover: { from } }: TakenVm): boolean =>
   [host, `${site}/${host}`].includes(from)
 
-/** Whether the host that the VM was taken from answers again, and has its disks. */
+/** Returns whether the host that the VM was taken from answers again, and has its disks. */
 export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
   peers.some(
     ({ name, outOfSightSince, site, unknownDisksFolder }) =>
@@ -52,5 +55,5 @@ function lossOf({ host, name, takeover: { at, from, how, stateAt } }: TakenVm): 
   return `${taken}, by force, with its ${source} of ${timeOf(stateAt)}: it lacks whatever was written later.`
 }
 
-/** The reader's time zone is not known here. */
+/** Formats a time in UTC, because the peer does not know the reader's time zone. */
 const timeOf = (iso: string): string => `${iso.slice(0, 19).replace('T', ' ')} UTC`

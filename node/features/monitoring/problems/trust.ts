@@ -1,4 +1,7 @@
-/** In a mesh with limited sites: what the loss of a trusted site stops, and what to add. Pure. */
+/**
+ * Describes, for a mesh with limited sites, what the loss of a trusted site would stop and what the operator should
+ * add. The function is pure.
+ */
 import { listed } from '../../../base/text.ts'
 import type { Known } from './row.ts'
 

@@ -1,4 +1,7 @@
-/** Problems of this peer that are not urgent: its quota, its status page, its clock, and groups that were recovered twice. */
+/**
+ * Defines the problems of this peer that are not urgent: its quota, its status page, its clock, and groups that were
+ * recovered twice.
+ */
 import { describeClock } from '../../../base/clock-difference.ts'
 import type { GroupView } from '../../../rpc/views.ts'
 import { PRUNE } from './host-remedies.ts'

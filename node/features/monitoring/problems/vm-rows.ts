@@ -1,4 +1,7 @@
-/** Problems of single VMs whose hosts answer: they have failed, are paused or unhealthy, or lack something. */
+/**
+ * Defines the problems of single VMs whose hosts answer: VMs that have failed, are paused or unhealthy, or lack
+ * something.
+ */
 import { PAUSED_BY_FULL_DISK, PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
 import type { VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
@@ -24,7 +27,7 @@ import {
   vmsThat,
 } from './row.ts'
 
-/** States of a VM that last as long as a step of its host. */
+/** The transient states of a VM, which last only while its host performs one step. */
 const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
 
 const isOnFullDisk = ({ why }: VmView): boolean => why === PAUSED_BY_FULL_DISK
@@ -55,7 +58,7 @@ export const VM_ROWS = {
   }),
   'failed-vm': row<VmView>({
     level: 'act',
-    // A removed peer refuses `vm start`, so the advice would be of no use there.
+    // A removed peer shows no failed VMs, because it would refuse the advised `vm start`.
     of: (known) =>
       (known.status.removed === '' ? known.vms : []).filter(
         (vm) => hasFailed(vm) && !lostDiskOf(vm, known) && !vm.lacksDisks && !isLost(vm),
@@ -110,7 +113,7 @@ export const VM_ROWS = {
     of: ({ vms }) =>
       vms
         .filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR)
-        // The first VM decides the advice, so one that needs a command comes before one that goes on by itself.
+        // The first VM decides the advice, so a VM that needs a command comes before a VM that resumes by itself.
         .toSorted((a, b) => Number(isOnFullDisk(a)) - Number(isOnFullDisk(b))),
     title: vmsThat('is paused', 'are paused'),
     text: ([vm], known) =>
@@ -177,7 +180,7 @@ function illnessOf([vm]: Cases<VmView>): string {
   return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
 }
 
-/** The older first. An id that tells no machine has no twin. */
+/** Returns the pairs of twins that both run, the older VM first. A VM whose id encodes no machine has no twin. */
 function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
   const running = vms.filter((vm) => vm.state === 'running' && vm.hostState === 'alive')
   return [...Map.groupBy(running, ({ id }) => machineOf(id) || id).values()].flatMap((twins) => {

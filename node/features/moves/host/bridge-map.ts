@@ -1,10 +1,13 @@
-/** `--map-bridge br1=lan`: the spec under which a VM moves to a host whose bridges have other names. */
+/** Implements `--map-bridge br1=lan`, which rewrites a VM's spec for a destination whose bridges have other names. */
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 
-/** By the names at the source: the names at the destination. */
+/** Maps bridge names at the source to bridge names at the destination. */
 export type BridgeMap = Readonly<Record<string, string>>
 
-/** Unchanged text if no card joins one of these bridges. The source keeps its own spec until the VM is taken. */
+/**
+ * Returns the spec with its bridges renamed, or the unchanged text if no NIC uses a mapped bridge. The source keeps its
+ * own spec until the destination has taken the VM.
+ */
 export function withBridges(stored: { readonly spec: string }, map: BridgeMap = {}): string {
   const spec = specOf(stored)
   const isMapped = spec.nics.some(({ bridge }) => bridge !== undefined && Object.hasOwn(map, bridge))
@@ -16,7 +19,10 @@ export function withBridges(stored: { readonly spec: string }, map: BridgeMap = 
   return writeSpec({ ...spec, nics })
 }
 
-/** The map for a move back. Undefined when two bridges of the source are mapped to one: a card on that one could belong to either. */
+/**
+ * Returns the inverse map, for a move back. Returns `undefined` if two source bridges map to the same bridge, because a
+ * NIC on that bridge could belong to either.
+ */
 export function wayBack(stored: { readonly spec: string }, map: BridgeMap = {}): BridgeMap | undefined {
   const bridges = specOf(stored).nics.flatMap(({ bridge }) => bridge ?? [])
   const back = Object.fromEntries(bridges.map((bridge) => [map[bridge] ?? bridge, bridge]))

@@ -1,9 +1,9 @@
 /**
- * After a move with `--check`: watches the VM from the host that it left, and sends it back if a check fails. The VM's new host tries the
- * checks (`answerChecks`), and migration/move/checks.ts has the rule. The way back is a new move: what this host still has of the guest's
- * memory and disks is older than what the guest has done since.
+ * Watches a VM from its source host after a move with `--check`, and moves the VM back if a check fails. The VM's new
+ * host runs the checks (`guest.check`), and migration/move/checks.ts judges the results. The rollback is a new move,
+ * because the memory and disks that this host still has lack what the guest has done since.
  *
- * It is in memory only. A VM whose watch a restart has ended stays where it is, and the job fails.
+ * The watch is kept in memory only. If a restart ends it, the VM stays where it is and the job fails.
  */
 import { type Failure, describeFailure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -17,20 +17,29 @@ import { ask } from '../../../toolkit/ask.ts'
 import { nameOfCheck } from '../../../vm/check-text.ts'
 import { type Dependencies, nameOf } from './outcome.ts'
 
-/** Another site records the VM a moment after its host has confirmed it, and until then a check finds no VM. */
+/**
+ * The delay before the first check. Another site records the VM a moment after its host has confirmed the move, and
+ * until then a check finds no VM.
+ */
 const ARRIVAL_MS = 1_000
-/** Between two looks at the VM. */
+/** The pause between two rounds of checks. */
 const PAUSE_MS = 3_000
-/** The checks take their time, and agents answer one question after the other. */
+/**
+ * The timeout of a request to the new host. It allows for the checks' own timeout, and for guest agents that answer one
+ * request at a time.
+ */
 const ANSWER_MS = TRY_MS + 4_000
-/** A move back that is refused is asked for again within this time: groups elect leaders, and peers start. */
+/** The time for which a refused move back is retried, because the cause may be an election or a peer that is starting. */
 const RETRY_MS = 60_000
-/** A move back of which nothing was heard for this long. It ends itself after 30 minutes without progress. */
+/**
+ * The time without news after which a move back counts as lost. The move itself gives up after 30 minutes without
+ * progress.
+ */
 const LOST_MS = 35 * 60_000
-/** An operator has stopped, moved or deleted the VM meanwhile, or its host may not try checks. */
+/** The failures that end the watch: an operator has stopped, moved or deleted the VM, or its host may not run checks. */
 const ENDS = ['NOT_FOUND', 'ILLEGAL_STATE', 'FORBIDDEN', 'GUESTS_CLOSED', 'UNSUPPORTED']
 
-/** How it ended, and on which host the VM is. */
+/** The callback that receives the result of the watch, and the host on which the VM ends up. */
 type End = (failure: Failure | undefined, host: PeerId) => void
 type FailedCheck = { readonly check: string; readonly why: string }
 
@@ -52,7 +61,7 @@ export class Checking {
     deps.runner.run(this.#run(checks))
   }
 
-  /** The VM stays where it is. */
+  /** Cancels the watch, and a move back that is in progress. The VM stays where it is. */
   cancel(): void {
     const what = `the check of ${this.#move.name}, which stays on ${nameOf(this.#deps, this.#host)},`
     this.#isCancelled = true
@@ -72,12 +81,16 @@ export class Checking {
     const now = checks.stays || stuck !== '' ? this.#host : deps.self
     const places = { host: nameOf(deps, this.#host), now: nameOf(deps, now), back: nameOf(deps, deps.self) }
     const check = nameOfCheck(bad.check, checks.list.indexOf(bad.check))
-    // An older host repeats the command in its answer, and a command may have a password.
+    // The command is removed from the answer. A host of an older release repeats it there, and it may contain a
+    // password.
     const why = withoutCheck(bad.why, bad.check)
     this.#finish({ code: 'CHECK_FAILED', vm: this.#move.name, check, why, ...places, stuck }, now)
   }
 
-  /** Returns undefined if all checks hold, or the watch has ended without a result. */
+  /**
+   * Repeats the checks, and returns the check that has failed. Returns `undefined` if all checks hold, or if the watch
+   * has ended without a result.
+   */
   *#watch({ list }: Checks): Routine<FailedCheck | undefined> {
     const { clock } = this.#deps
     const watch = startWatch(list, arrivalOf(this.#move), clock.nowMs())
@@ -94,14 +107,15 @@ export class Checking {
     return undefined
   }
 
-  /** Returns why the VM is not back, or an empty text. */
+  /** Moves the VM back to this host. Returns why that has failed, or an empty string on success. */
   *#moveBack({ bridges }: Checks): Routine<string> {
     const { clock, jobs, self } = this.#deps
     const { bytesPerSecond, m, vm, wishes } = this.#move
     const order = {
       name: vm,
       to: self,
-      // It has failed already: a power-off is no worse.
+      // The move back may fall back to a cold move. The guest has already failed its checks, so a power-off does no
+      // further harm.
       mode: wishes?.mode === 'cold' ? 'cold' : 'auto',
       ...(bytesPerSecond !== undefined && { bwlimit: bytesPerSecond }),
       ...(Object.keys(bridges).length > 0 && { bridges }),
@@ -115,7 +129,8 @@ export class Checking {
       if (started.ok) return yield* this.#follow(started.value.job)
       const { code } = started.failure
       mayBeMoving ||= code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'
-      // With BUSY an operator moves it already, and a second request would fetch it from there.
+      // BUSY is not retried. An operator is already moving the VM, and a second request would fetch it from the
+      // operator's destination.
       const retryMs = code === 'BUSY' || this.#isCancelled ? 0 : RETRY_MS
       if (clock.nowMs() - beganMs >= (mayBeMoving ? LOST_MS : retryMs))
         return describeFailure(started.failure)
@@ -141,7 +156,10 @@ export class Checking {
     return ''
   }
 
-  /** Also when its new host, which has the job of the move back, was restarted or is gone. */
+  /**
+   * Returns whether the VM runs on this host again. This needs no answer from the other host, which has the job of the
+   * move back and may have restarted or be gone.
+   */
   #isHome(): boolean {
     const { agreement, self, vms } = this.#deps
     const record = agreement.site.state.vms[this.#move.vm]

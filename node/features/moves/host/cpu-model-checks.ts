@@ -1,19 +1,26 @@
-/** Why a host cannot start a VM with the CPU of its spec. Levels and the base model are compared earlier, with what hosts publish (node/placement/needs.ts). */
+/**
+ * Checks whether a host can start a VM with the CPU model of its spec. CPU levels and the base model are compared
+ * earlier, with what hosts publish (node/placement/needs.ts).
+ */
 import type { Platform } from '../../../../protocols/move/messages.ts'
 import type { Words } from '../../../../protocols/phrases.ts'
 import { addressBitsOf } from '../../../vm/address-bits.ts'
 import { BASE_MODEL, CPU_LEVELS, LEVELS_SINCE_LAYOUT, listFeatures } from '../../../vm/cpu-levels.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 
-/** What QEMU says that `host` lacks where guests are emulated. */
+/** The feature that QEMU reports as missing for the CPU model `host` when guests are emulated. */
 const KVM = 'kvm'
-/** QEMU may list these as lacking, but takes them out of every named model under KVM. */
+/**
+ * The features for nested virtualization. QEMU may list them as missing, but removes them from every named model under
+ * KVM, so they are ignored.
+ */
 const NESTED = ['svm', 'npt', 'nrip-save']
 
 /**
- * Before layout 3 QEMU drops the features that a host lacks, so a guest may never have had all of its model. It must not lose more.
+ * Returns why a host cannot provide the VM's CPU. Before machine layout 3, QEMU drops the features that a host lacks,
+ * so a guest may never have had its whole model. Such a guest only must not lose further features.
  *
- * @param from The platform of the VM's host, where it is known.
+ * @param from The platform of the VM's current host, if it is known.
  */
 export function whyNoCpu(spec: VmSpec, host: Platform | undefined, from?: Platform): Words | undefined {
   if (host === undefined) return undefined
@@ -29,7 +36,7 @@ export function whyNoCpu(spec: VmSpec, host: Platform | undefined, from?: Platfo
   return lost.length === 0 ? undefined : { say: 'lacks-features', model, features: listFeatures(lost) }
 }
 
-/** A platform with the one model that an answer is about. */
+/** Returns the platform with its list of CPU models reduced to the given model. */
 export function forModel(host: Platform, model: string): Platform {
   const lacking = lackingOf(host, model)
   return { ...host, models: lacking === undefined ? {} : { [model]: lacking } }

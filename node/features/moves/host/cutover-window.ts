@@ -1,4 +1,7 @@
-/** The hours in which a guest may change hosts. They are those of its source's time zone, which need not be the operator's. */
+/**
+ * Computes the daily window in which a move may cut over. The hours are in the source's time zone, which need not be
+ * the operator's.
+ */
 import type { MoveOptions } from '../../../../protocols/move/messages.ts'
 import type { WallTime } from '../../../../protocols/rate/schedule.ts'
 
@@ -8,28 +11,31 @@ type Zone = (ms: number) => WallTime
 const MINUTE_MS = 60_000
 const DAY = 24 * 60
 
-/** `02:00-04:00 UTC+01:00`, by the zone's offset at `atMs`. */
+/** Formats a window like `02:00-04:00 UTC+01:00`, with the zone's offset at `atMs`. */
 export function printWindow({ from, until }: Window, zone: Zone, atMs: number): string {
   const ahead = offsetOf(zone, atMs)
   const offset = ahead === 0 ? '' : `${ahead < 0 ? '-' : '+'}${printMinute(Math.abs(ahead))}`
   return `${printMinute(from)}-${printMinute(until)} UTC${offset}`
 }
 
-/** When the window opens next. */
+/** Returns the time at which the window opens next. */
 export function opensAtMs({ from }: Window, zone: Zone, nowMs: number): number {
   const atMs = nowMs - (nowMs % MINUTE_MS) + modulo(from - zone(nowMs).minute, DAY) * MINUTE_MS
-  // Summer time may begin or end before then.
+  // Summer time may begin or end before the window opens.
   return atMs - (offsetOf(zone, atMs) - offsetOf(zone, nowMs)) * MINUTE_MS
 }
 
-/** In minutes. Zones lie from 12 hours behind UTC to 14 ahead. */
+/** Returns a zone's offset from UTC in minutes. Zones lie from 12 hours behind UTC to 14 hours ahead. */
 function offsetOf(zone: Zone, atMs: number): number {
   const ahead = modulo(zone(atMs).minute - Math.floor(atMs / MINUTE_MS), DAY)
   const isBehind = ahead > 14 * 60 || (ahead >= 12 * 60 && isDayBefore(zone, atMs, ahead))
   return isBehind ? ahead - DAY : ahead
 }
 
-/** 1 January 1970 was a Thursday, which `DAYS` has at 4. */
+/**
+ * Returns whether the zone's weekday differs from the weekday at an offset of `ahead` minutes, which means that the
+ * zone is behind UTC. 1 January 1970 was a Thursday, which has index 4 in `DAYS`.
+ */
 const isDayBefore = (zone: Zone, atMs: number, ahead: number): boolean =>
   zone(atMs).day !== modulo(Math.floor((atMs / MINUTE_MS + ahead) / DAY) + 4, 7)
 
