@@ -4,7 +4,10 @@
  */
 import type { PeerId } from './ids.ts'
 
-/** `accept`: forward it. `ignore`: drop it. `reject`: drop it, and blame the peer that forwarded it. */
+/**
+ * A subscriber's decision about a message: `accept` forwards it, `ignore` drops it, and `reject` drops it and blames
+ * the peer that forwarded it.
+ */
 export type Verdict = 'accept' | 'ignore' | 'reject'
 
 export type Broadcast = {

@@ -1,19 +1,24 @@
 /**
- * Buffers for chunks on their way, used again. V8 counts their bytes, and marks its whole heap for every few dozen MiB of
- * them: without this that is a third of a downloader's CPU. Who is handed a frame may give it back, once, when
- * nothing refers to its bytes any more; who does not leaves it to the garbage collector.
+ * A pool of reusable buffers for chunks in transit. V8 counts the bytes of new buffers, and marks its whole heap for
+ * every few dozen MiB. Without the pool that takes a third of a downloader's CPU.
+ *
+ * Code that receives a frame may give it back once, when nothing refers to its bytes any more. A frame that is not
+ * given back is left to the garbage collector.
  */
 import { CHUNK_BYTES, CHUNK_FRAME_SLACK } from './limits.ts'
 
-/** A frame of a chunk that does not compress, and what messages put before it. */
+/** The size of a pooled buffer, which holds the frame of an incompressible chunk and the message headers before it. */
 const BUFFER_BYTES = CHUNK_BYTES + CHUNK_FRAME_SLACK + 64
-/** 8 MiB kept: what a source on a fast link is asked for at once. */
+/** The most idle buffers in the pool. They make 8 MiB, which is what a source on a fast link is asked for at once. */
 const SPARE_MAX = 32
 
 const spare: ArrayBuffer[] = []
 const lent = new WeakSet<ArrayBufferLike>()
 
-/** Not zeroed. A buffer of its own for what would leave half of one of ours unused. */
+/**
+ * Returns a buffer that is not zeroed. It comes from the pool, unless the size is too large or would leave over half of
+ * a pooled buffer unused.
+ */
 export function lend(bytes: number): Uint8Array {
   if (bytes > BUFFER_BYTES || bytes < BUFFER_BYTES / 2)
     return new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
@@ -22,15 +27,15 @@ export function lend(bytes: number): Uint8Array {
   return new Uint8Array(buffer, 0, bytes)
 }
 
-/** Takes a frame, or any view into one, that was lent; takes no notice of others, nor of one given twice. */
+/** Returns a lent frame, or any view into it, to the pool. Ignores buffers that were not lent or are already back. */
 export function giveBack({ buffer }: Uint8Array): void {
   if (!lent.delete(buffer) || spare.length >= SPARE_MAX) return
   spare.push(buffer as ArrayBuffer)
 }
 
 /**
- * Gives memory back at once that nothing refers to any more, of whatever size: as above, but for buffers that a library has
- * made. What is no larger than Node's pool may be the pool.
+ * Frees at once a buffer of any size that a library has allocated. Nothing may refer to it any more. Buffers up to the
+ * size of Node's shared pool are skipped, because they may be that pool.
  */
 export function free({ buffer }: Uint8Array): void {
   if (buffer instanceof ArrayBuffer && buffer.byteLength > Buffer.poolSize) buffer.transfer(0)

@@ -45,14 +45,17 @@ type Frame = { readonly name: string; readonly bytesMax: number }
 
 export type Conversation = {
   readonly name: string
-  /** The id on the wire. Its last part is the version, which a change raises that older peers would misread. */
+  /**
+   * The protocol's id on the wire. Its last part is the version, which rises with any change that older peers would
+   * misread.
+   */
   readonly id: string
   readonly version: string
-  /** How it is transported. */
+  /** How the protocol is transported. */
   readonly over: 'frames' | 'requests' | 'channel' | 'topic' | 'join-listener' | 'library' | 'multicast'
-  /** Which peers use it, and in which direction. */
+  /** Which peers use the protocol, and in which direction. */
   readonly between: string
-  /** Its purpose, in one line. */
+  /** The protocol's purpose, in one line. */
   readonly what: string
   readonly frames: readonly Frame[]
   /** The file that declares and explains the messages; absent for protocols of libraries. */

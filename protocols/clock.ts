@@ -19,5 +19,5 @@ export type Clock = {
 export const periodicPauseMs = (clock: Clock, pauseMs: number): number =>
   clock.endingOnBeat?.(pauseMs) ?? pauseMs
 
-/** A number in [0, 1). Seeded in the simulator. */
+/** Returns a random number in [0, 1). The simulator uses a seeded generator. */
 export type Dice = () => number

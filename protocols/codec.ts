@@ -8,23 +8,26 @@ import type { Shape } from './shape.ts'
 export type Codec<T> = {
   readonly name: string
   readonly bytesMax: number
-  /** `level`: leaves out, or refuses, what was added with a later feature (shape.ts, `since`). */
+  /**
+   * Encodes a message. With a feature `level`, anything that a later level added is left out or refused (`since` in
+   * shape.ts).
+   */
   encode(message: T, level?: number): Uint8Array
   /**
-   * Bytes in the result are views into `frame`.
-   * @throws GodwitError FRAME_TOO_LARGE, FRAME_INVALID, or UNSUPPORTED for what a newer version may send (shape.ts);
-   * nothing else, whatever the peer sent.
+   * Decodes a frame. Byte arrays in the result are views into `frame`.
+   * @throws GodwitError FRAME_TOO_LARGE, FRAME_INVALID, or UNSUPPORTED for what a newer version may send (shape.ts). It
+   * throws nothing else, whatever the peer sent.
    */
   decode(frame: Uint8Array, level?: number): T
 }
 
-// With records, a frame would depend on earlier frames; without variableMapSize, every map would take 3 bytes instead
-// of 1. Both options are part of the wire format.
+// With `useRecords`, a frame would depend on earlier frames; without variableMapSize, every map would take 3 bytes
+// instead of 1. Both options are part of the wire format.
 const packr = new Packr({ useRecords: false, moreTypes: false, variableMapSize: true })
 
 /**
- * In a process with thousands of peers, which a simulation is, all of them read the same records. The simulator keeps one
- * value of those for all (simulator/shared-values.ts); a real peer decodes each frame.
+ * Hooks that let simulated peers share decoded values (simulator/shared-values.ts). A simulation runs thousands of
+ * peers in one process, which all read the same records. A real peer decodes each frame itself.
  */
 export type Sharing = {
   encoded(name: string, frame: Uint8Array, value: unknown): void
@@ -39,8 +42,8 @@ export function codec<T>(name: string, shape: Shape<T>, bytesMax: number = MESSA
   return {
     name,
     bytesMax,
-    // The sender checks as well, so that a bug shows here and not at the receiver. The result is copied, as msgpackr
-    // returns a view that keeps a larger buffer alive.
+    // The sender validates the message too, so that a bug shows here and not at the receiver. The result is copied, as
+    // msgpackr returns a view that keeps a larger buffer alive.
     encode(message, level) {
       const value = shape(message, name, level)
       const frame = within(bytesMax, new Uint8Array(packr.pack(value)))

@@ -6,6 +6,6 @@ export type Directory = {
   /** Publishes that this peer holds `key`, an image id. The implementation repeats it until `withdraw`. */
   provide(key: string): void
   withdraw(key: string): void
-  /** Up to `limit` other peers that provide the key, as far as they are found within `timeoutMs`. */
+  /** Finds up to `limit` other peers that provide the key, searching for at most `timeoutMs`. */
   find(key: string, limit: number, timeoutMs: number, done: Done<PeerId[]>): void
 }

@@ -1,9 +1,12 @@
-/** Long work of a host on the disks or the memory of one VM. Whatever waits for it has no deadline while `doneBytes` changes. */
+/**
+ * Describes the progress of a host's long work on the disks or the memory of one VM. Operations that wait for the work
+ * do not time out while `doneBytes` changes.
+ */
 import { integer, known, type Of, record } from './shape.ts'
 
 const counter = integer(0, 2 ** 52)
 
-/** `totalBytes`: of what has to be read or written, not of the disk; 0 if it is not known. */
+/** `totalBytes` is the amount that has to be read or written, not the size of the disk. It is 0 if unknown. */
 export const diskWork = record({
   name: known('reading', 'writing', 'checking', 'loading'),
   doneBytes: counter,

@@ -1,7 +1,8 @@
 /**
- * A peer starts with flags of V8 that save memory (node/godwit.js). Two of them cost a fast transfer up to 40 % of its speed: without the
- * baseline compiler its code is interpreted for longer, and its buffers trigger one full collection after the other. So they are lifted
- * while bulk flows, over the network or through the store alone.
+ * Lifts V8's memory-saving flags during transfers. A peer starts with these flags (node/godwit.js). Two of them cost a
+ * fast transfer up to 40 % of its speed: without the baseline compiler its code is interpreted for longer, and its
+ * buffers trigger one full collection after the other. So they are lifted while bulk data flows, over the network or
+ * through the store alone.
  */
 import { setFlagsFromString } from 'node:v8'
 
@@ -9,13 +10,14 @@ const MIB = 1024 ** 2
 const PERIOD_MS = 10_000
 
 /**
- * A flag is lifted from when so many bytes have flowed in one period, until the end of a period with fewer.
+ * A flag is lifted once `fromBytes` bytes have flowed in one period, until the end of a period with fewer.
  *
- * V8 considers a function for the baseline compiler at about its eighth call, and then not before its 3,000th. So that compiler must be
- * on from the first chunk, or the code that runs once for each chunk is interpreted for most of a GiB.
+ * V8 considers a function for the baseline compiler at about its eighth call, and then not before its 3,000th. So that
+ * compiler must be on from the first chunk, or the code that runs once for each chunk is interpreted for most of a GiB.
  *
- * V8 counts buffers against the room that it gives a heap to grow. Left to itself it marks the whole heap for about every 10 MiB of them,
- * which takes more CPU than zstd. Only work that leaves many buffers behind gets more room, because the heap may then grow fourfold.
+ * V8 counts buffers against the room that it gives a heap to grow. Left to itself it marks the whole heap for about
+ * every 10 MiB of them, which takes more CPU than zstd. Only work that leaves many buffers behind gets more room,
+ * because the heap may then grow fourfold.
  */
 const FLAGS = [
   { lean: '--no-sparkplug', fast: '--sparkplug', of: 'all', fromBytes: 128 * 1024 },
@@ -52,7 +54,7 @@ function endPeriod(): void {
     lifted.delete(flag)
     setFlagsFromString(flag.lean)
   }
-  // Two rows set the same flag, and one of them may still hold.
+  // Two rows set the same V8 flag, so the rows that are still lifted are applied again.
   if (ended.length > 0) for (const flag of lifted) setFlagsFromString(flag.fast)
   counted.all = 0
   counted.garbage = 0

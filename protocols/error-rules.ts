@@ -5,37 +5,37 @@ import type { Spelled } from './phrases.ts'
 export type Rule<C extends Code> = {
   /** Whether the same request may succeed later without anyone changing anything. */
   readonly retry: boolean
-  /** Exit status of the CLI: EXIT_CODES in node/cli/command.ts. */
+  /** The exit status of the CLI (EXIT_CODES in node/cli/command.ts). */
   readonly exit: 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8
-  /** What failed and why, in one line. */
+  /** Returns one line that says what failed and why. */
   say(failure: Spelled<Extract<Failure, { code: C }>>): string
-  /** What to type next. */
+  /** Returns the command that the operator should type next. */
   next?(failure: Spelled<Extract<Failure, { code: C }>>): string | undefined
 }
 
 const later = (pending: boolean | undefined): string =>
   pending === true ? '; the command may still be carried out once the disk can be written' : ''
-/** For people. docs/reference/errors.md passes the name of the field instead of a number. */
+/** Formats a duration. The generator of docs/reference/errors.md passes the field's name instead of a number. */
 function span(ms: number): string {
   if (!Number.isFinite(ms)) return String(ms)
   if (ms < 1_000) return `${Math.round(ms)} ms`
   if (ms < 120_000) return `${Math.round(ms / 100) / 10} s`
   return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`
 }
-/** The beginning of a magnet link identifies it. */
+/** Shortens a long source such as a magnet link, whose beginning is enough to identify it. */
 const brief = (source: string): string => (source.length > 100 ? `${source.slice(0, 97)}...` : source)
-/** For people. docs/reference/errors.md passes the name of the field instead of a number. */
+/** Formats a size. The generator of docs/reference/errors.md passes the field's name instead of a number. */
 function size(bytes: number): string {
   if (!Number.isFinite(bytes)) return String(bytes)
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   const unit = Math.min(units.length - 1, Math.max(0, Math.floor(Math.log2(Math.max(1, bytes)) / 10)))
   return `${Math.round((bytes / 1024 ** unit) * 10) / 10} ${units[unit]}`
 }
-/** No peer is given less time to answer: the connection failed. */
+/** No timeout for a peer is shorter than this, so a quicker failure means that the connection failed. */
 const QUICK_MS = 500
 const at = (place: Place): string => `${place.file}:${place.line}:${place.column}: ${place.key}`
 
-/** Who may send a request or a proposal. */
+/** Descriptions of the peers that may send a request or a proposal, for the message of FORBIDDEN. */
 const ALLOWED: Readonly<Record<string, string>> = {
   site: 'peers of the same site',
   home: "peers of the VM's home site",
@@ -90,7 +90,7 @@ const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: strin
   ],
 }
 
-/** A command that waits for a VM's host: what it is, what the host will do, and what to type. */
+/** The texts for a command that waits for a VM's host: the command's name, what the host will do, and what to type next. */
 const DEFERRED = {
   running: [
     'start',
@@ -109,7 +109,7 @@ const DEFERRED = {
   ],
 } as const
 
-/** `list` command of what was not found, where it is not `godwit WHAT list`. */
+/** The command that lists each kind of item after NOT_FOUND, where that command is not `godwit WHAT list`. */
 const LISTED_BY: Readonly<Record<string, string | undefined>> = {
   group: 'godwit raft list',
   'log of group': 'godwit raft list',
@@ -721,7 +721,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `group ${f.group} dropped the change: ${f.why}`,
   },
-  // Not to be retried: a second proposal could carry the change out twice.
+  // This failure must not be retried, because a second proposal could carry the change out twice.
   OUTCOME_UNKNOWN: {
     retry: false,
     exit: 4,
@@ -733,7 +733,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `session ${f.session} of group ${f.group} has expired; the change was not carried out`,
   },
-  // Replicated state holds this text, so it is the same in every version.
+  // Replicated state holds this text, so it must be the same in every version.
   COMMAND_UNREADABLE: {
     retry: false,
     exit: 1,
@@ -962,7 +962,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   SEALED: {
     retry: true,
     exit: 4,
-    // The command is in the sentence, because a VM that fails to start shows only that.
+    // The suggested command is part of the sentence, because a VM that fails to start shows only the sentence.
     say({ site, vm, why }) {
       const other = why === 'hosts' ? 'hosts that do not answer' : `another ${why}`
       return `the secrets of ${vm} are sealed for ${other}: \`godwit vm seal ${vm} --for ${site} --secret NAME=file:PATH\``
@@ -989,7 +989,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 1,
     say: (f) => `${f.vm}: ${f.why}`,
-    // The reason may have a command of its own.
+    // There is no next step if the reason already names a command.
     next: (f) => (f.why.includes('`godwit ') ? undefined : `godwit vm logs ${f.vm}`),
   },
   GUEST_UNREACHABLE: {
@@ -1099,7 +1099,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   NO_SOURCE: {
     retry: true,
     exit: 4,
-    // A download that has not found the manifest either counts one missing chunk.
+    // A download that has not even found the manifest reports one missing chunk, so that count gets its own wording.
     say: (f) =>
       `no reachable peer has ${f.missing === 1 ? 'a complete copy' : `the missing ${f.missing} chunks`} of image ${f.image}`,
     next: (f) => `godwit image locations ${f.image}`,

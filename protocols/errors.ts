@@ -13,8 +13,8 @@ export type Failure =
   | { code: 'FRAME_INVALID'; at: string; expected: string }
   | { code: 'FRAME_TOO_LARGE'; bytes: number; bytesMax: number }
   /**
-   * `tried`: the addresses of a join listener, each with its port and what happened there. `effect`: of the command that was for this peer;
-   * `check`: the command that shows it.
+   * `tried` lists the addresses of a join listener, each with its port and what happened there. `effect` tells whether
+   * the request to the peer may have taken effect, and `check` is a command that shows whether it did.
    */
   | {
       code: 'PEER_UNREACHABLE'
@@ -31,13 +31,13 @@ export type Failure =
   | { code: 'USAGE'; why: string; next?: string }
   | ({ code: 'CONFIG_INVALID'; why: string } & Place)
   | ({ code: 'SPEC_INVALID'; why: string } & Place)
-  /** `check`: what to type. A job has it when a command has seen that job before. */
+  /** `check` is the command to type next. For a job it is set if a command has seen that job before. */
   | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
   | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
   | { code: 'BACKUP_DAMAGED'; place: string; why: string }
   | { code: 'DRILL_FAILED'; vm: string; why: string }
-  /** `which`: ends the sentence "the VM has no recovery point …". */
+  /** `which` completes the sentence "the VM has no recovery point …". */
   | { code: 'NO_POINT'; vm: string; which: string; silent?: string[]; place?: string }
   | { code: 'NO_FILE'; vm: string; path: string }
   | { code: 'FILES_UNREADABLE'; why: string }
@@ -74,11 +74,16 @@ export type Failure =
   | { code: 'CERTIFICATE'; path: string; why: string }
   | { code: 'ADDRESS_IN_USE'; address: string }
   | { code: 'TOOL_MISSING'; tool: string; package: string }
-  /** `pending`: the command is in a log, and may be carried out once the disk can be written again. */
-  /** `vm`: it cannot leave `host` for that reason. */
+  /**
+   * `pending` means that the command is in a log, and may be carried out once the disk can be written again. `vm` is a
+   * VM that cannot leave `host` because the disk is full.
+   */
   | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
-  /** `isNew`: there is no data folder yet. `meanwhile`: what goes on without the command; `check`: the command that shows it. */
+  /**
+   * `isNew` means that there is no data folder yet. `meanwhile` says what work continues without the CLI, and `check`
+   * is a command that shows that work.
+   */
   | {
       code: 'DAEMON_UNREACHABLE'
       socket: string
@@ -90,10 +95,13 @@ export type Failure =
   | { code: 'STOPPING'; peer: string }
   | { code: 'CANCELLED'; what: string }
   | { code: 'INTERNAL'; why: string }
-  /** A failure of a newer peer: its code, and the sentences that this peer printed for it. */
+  /** A failure that only a newer peer knows, with its code and the sentences that the newer peer made for it. */
   | { code: 'NEWER'; of: string; sentence: string; next: string }
   // Admission
-  /** `expired` and `clock`, ISO 8601: set when this host found by its own clock that the token has expired. */
+  /**
+   * `expired` and `clock` are ISO 8601 times. They are set if this host found by its own clock that the token has
+   * expired.
+   */
   | {
       code: 'TOKEN_REFUSED'
       why: 'malformed' | 'unknown' | 'used' | 'expired' | 'revoked' | 'site' | 'not-new'
@@ -102,20 +110,26 @@ export type Failure =
       /** The site that the token is for. */
       site?: string
     }
-  /** `sites`: those of the mesh. */
+  /** `sites` lists the sites that the mesh has. */
   | { code: 'SITE_NEW'; site: string; sites: string[] }
-  /** `members`: its peers; `holders`: removed peers that still have VMs; `vms`: that moved to the site, or are moving. */
+  /**
+   * `members` lists the site's peers, `holders` its removed peers that still have VMs, and `vms` the VMs that have
+   * moved or are moving there.
+   */
   | { code: 'SITE_IN_USE'; site: string; members: string[]; holders: string[]; vms: string[] }
   | { code: 'NOT_ADMITTED'; peer: string }
-  /** A machine that has logged in, or one that was removed. */
+  /** The calling machine has not logged in as an operator, or was removed. */
   | { code: 'OPERATOR_UNKNOWN' }
   /** The server at an address has a key that is not in this machine's list of the mesh's peers. */
   | { code: 'PEER_STRANGE'; address: string }
-  /** An operation that a viewer asked for; `why` viewers may not. */
+  /** A viewer asked for an operation that needs an operator. `why` says why viewers may not use it. */
   | { code: 'ROLE_NEEDED'; what: string; why: string }
-  /** `what` leads into a guest, and `host` lets only its own site do that. */
+  /** The operation `what` accesses a guest, and `host` allows that only to its own site. */
   | { code: 'GUESTS_CLOSED'; what: string; host: string; site: string }
-  /** `site` names signers. `challenge`: what a command signs with its request (node/rpc/operations/signers.ts). */
+  /**
+   * `site` requires signed requests. `challenge` is the data that a command signs together with its request
+   * (node/rpc/operations/signers.ts).
+   */
   | {
       code: 'SIGNATURE_NEEDED'
       what: string
@@ -123,17 +137,20 @@ export type Failure =
       why: 'unsigned' | 'stranger' | 'altered' | 'expired' | 'used' | 'inside'
       challenge?: unknown
     }
-  /** `why`: `unknown` while the peer has not read the mesh's log. */
+  /** `why` is `unknown` while the peer has not read the mesh's log. */
   | { code: 'VIEWER_REFUSED'; why: 'missing' | 'invalid' | 'unknown' }
   /**
-   * A request or proposal of another peer. `allowed`: a key of ALLOWED. `isFinal`: the group's leader has refused, and not a peer
-   * whose log may be behind.
+   * A peer sent a request or proposal that it may not send. `allowed` is a key of ALLOWED in error-rules.ts. `isFinal`
+   * means that the group's leader refused, and not a peer whose log may be behind.
    */
   | { code: 'FORBIDDEN'; what: string; peer: string; allowed: string; isFinal?: boolean }
-  /** `by` is empty if the log does not name the remover; `at` is ISO 8601; `site`: the former site of this peer. */
+  /**
+   * `by` is empty if the log does not name the remover. `at` is an ISO 8601 time, and `site` is this peer's former
+   * site.
+   */
   | { code: 'REMOVED'; by: string; at: string; site: string; isReplaced?: boolean }
   | { code: 'PEER_IN_USE'; peer: string; vms: string[] }
-  /** `by`: its holder, project or host. */
+  /** An operation on a volume is refused. Depending on `cause`, `by` names the volume's VM, project or host. */
   | {
       code: 'VOLUME_REFUSED'
       /** The volume's site. It is set for a forwarded request, because the operator's site may have a volume of the same name. */
@@ -162,9 +179,9 @@ export type Failure =
   | { code: 'SLEEP_REFUSED'; peer: string; why: string }
   | { code: 'SLEEP_BUSY'; peer: string }
   | { code: 'NOT_WOKEN'; peer: string; why: string }
-  /** Nothing has changed. Commands and plans wake the host, and ask again. */
+  /** The request needs a sleeping host, and has changed nothing. Commands and plans wake the host and retry. */
   | { code: 'HOST_ASLEEP'; peer: string; vm: string }
-  /** Of `peer restart`: before the restart, and after it. */
+  /** `peer restart` fails with RESTART_HELD before the restart, and with RESTART_FAILED after it. */
   | { code: 'RESTART_HELD'; peer: string; why: string }
   | { code: 'RESTART_FAILED'; peer: string; why: string }
   | { code: 'RATE_LIMITED'; what: Words; retryAfterMs: number }
@@ -176,7 +193,7 @@ export type Failure =
   /** `check` is a command for the operator, such as `godwit vm show web`. Its output tells whether the change was made. */
   | { code: 'OUTCOME_UNKNOWN'; group: string; why: string; check?: string }
   | { code: 'SESSION_EXPIRED'; group: string; session: number }
-  /** `pending`: the command is in a log, and may be committed later. */
+  /** `pending` means that the command is in a log, and may be committed later. */
   | { code: 'NO_QUORUM'; group: string; voters: number; missing: string[]; afterMs: number; pending: boolean }
   | { code: 'UNCERTAIN'; vm: string; group: string; host: string }
   | { code: 'COMMAND_UNREADABLE' }
@@ -184,7 +201,7 @@ export type Failure =
   | { code: 'FEATURE_UNKNOWN'; level: number; known: number }
   | { code: 'STALE'; what: Words; expected: Words; found: Words }
   // Projects
-  /** `resource`: a key of a quota. */
+  /** A VM exceeds its project's quota. `resource` is the key of the quota, such as `cpus`. */
   | {
       code: 'OVER_QUOTA'
       vm: string
@@ -195,9 +212,9 @@ export type Failure =
       limit: number
     }
   | { code: 'PROJECT_IN_USE'; project: string; users: string[]; silent: string[] }
-  /** `rights`: those of the operator who asked, in words. */
+  /** `rights` describes in words the rights of the operator who asked. */
   | { code: 'NOT_ALLOWED'; what: string; rights: string; why: string; next?: string }
-  /** The asking peer's site lacks a role at `at`; without that, it is not trusted. */
+  /** The requesting peer's site lacks a role at the site `at`. Without `at`, the request needs a trusted site. */
   | { code: 'SITE_LIMITED'; what: string; site: string; role?: string; at?: string; network?: string }
   | { code: 'LAST_TRUSTED'; site: string }
   | { code: 'PROJECTS_FULL'; max: number }
@@ -209,11 +226,11 @@ export type Failure =
   | { code: 'NO_ROLLOUT'; fleet: string }
   | { code: 'ROLLOUT_ENDED'; fleet: string; why: string }
   // Networks
-  /** `name`: of a network, or of an interface of `host`. */
+  /** `name` is the network, or the interface of `host`, that has the overlapping subnet. */
   | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }
-  /** `awaited`: sites that have not reported their blocks to a recovered mesh. */
+  /** `awaited` lists the sites that have not reported their address blocks to a recovered mesh. */
   | { code: 'NO_ADDRESS'; network: string; site: string; isFull: boolean; awaited: string[] }
-  /** `network`: that has the port; absent if a program has it. */
+  /** `network` is the network that uses the port. It is absent if a program or a VM's forward uses the port. */
   | { code: 'PORT_IN_USE'; host: string; protocol: string; port: number; network?: string }
   | { code: 'NETWORK_FULL'; network: string; what: string; max: number }
   | { code: 'NETWORK_CHANGED'; network: string }
@@ -223,7 +240,10 @@ export type Failure =
   // VMs
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
   | { code: 'BUSY'; vm: string; by: Words }
-  /** The site's log has the command, and the VM's host has not confirmed it. `vm`: with its site. */
+  /**
+   * These failures include those of commands that wait for a site or a host. With DEFERRED the site's log has the
+   * command but the VM's host has not confirmed it, and `vm` includes the site.
+   */
   | { code: 'QUEUE_FULL'; site?: string }
   | { code: 'NEVER_SEEN'; site: string }
   | { code: 'NOT_PENDING'; job: string }
@@ -235,7 +255,7 @@ export type Failure =
   | { code: 'VM_BARRED'; vm: string; why: string }
   | { code: 'ILLEGAL_STATE'; vm: Words; state: Words; wanted: Words }
   | { code: 'HYPERVISOR'; vm: string; why: string }
-  /** `why`: a key of GUEST_WHY. */
+  /** A guest cannot be reached. `why` is a key of GUEST_WHY in error-rules.ts. */
   | {
       code: 'GUEST_UNREACHABLE'
       vm: string
@@ -245,10 +265,13 @@ export type Failure =
   | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_CANCELLED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_TAKEN'; vm: string; by: string }
-  /** `back`: the host from which it came. */
+  /** `back` is the host from which the VM came. */
   | { code: 'MOVED_NOT_RUNNING'; vm: string; host: string; why: string; back: string }
   | { code: 'MOVED_WITHOUT_MEMORY'; vm: string; host: string }
-  /** `now`: the host on which it is now; `stuck`: why it did not move back, although it should have. */
+  /**
+   * A VM failed a check after its move. `now` is its current host, and `stuck` says why it did not move back although
+   * it should have.
+   */
   | {
       code: 'CHECK_FAILED'
       vm: string
@@ -266,7 +289,7 @@ export type Failure =
   | { code: 'CHUNK_CORRUPT'; chunk: string; from: string }
   | { code: 'DISK_DAMAGED'; what: string; next?: string }
   | { code: 'SNAPSHOT_DAMAGED'; vm: string; snapshot: string }
-  /** `quotaBytes`: null when the disk is full, not the quota. */
+  /** There is not enough storage space. `quotaBytes` is null if the limit is the disk rather than the quota. */
   | {
       code: 'QUOTA'
       what: string
@@ -278,11 +301,11 @@ export type Failure =
       pool?: string
     }
   | { code: 'NOT_HELD'; image: string; peer: string }
-  /** Name of a kept copy. */
+  /** `copy` is the name of a kept copy. */
   | { code: 'ONLY_COPY'; copy: string }
   | { code: 'BUDGET_SPENT'; site: string }
   | { code: 'NO_SOURCE'; image: string; missing: number }
-  /** `wanted` is empty if no file was named; `more`: how many files are not listed. */
+  /** `wanted` is empty if no file was named. `more` is the number of files that `choices` leaves out. */
   | { code: 'FILE_UNCHOSEN'; source: string; wanted: string; choices: string[]; more: number }
   | { code: 'SOURCE_SILENT'; source: string; what: 'metadata' | 'data'; afterMs: number; peers: number }
   | { code: 'SOURCE_REFUSED'; source: string; why: string }
@@ -291,20 +314,23 @@ export type Code = Failure['code']
 
 const ruleOf = (failure: Failure): Rule<Code> => RULES[failure.code]
 
-/** One line for people: what failed and why. */
+/** Returns one line for people that says what failed and why. */
 export const describeFailure = (failure: Failure): string =>
   named(failure, ruleOf(failure).say(spelled(failure)))
 
-/** The next command to try, or undefined. */
+/** Returns the next command to try, or undefined. */
 export function nextStep(failure: Failure): string | undefined {
   const next = ruleOf(failure).next?.(spelled(failure))
   return next && named(failure, next)
 }
 
-/** The words of a text that may be ids of peers. */
+/** Matches the words of a text that may be peer ids. */
 export const PEER_IDS = /\b[1-9A-HJ-NP-Za-km-z]{16,64}\b/g
 
-/** The fields of a failure keep the ids of peers, for programs. The operator's peer adds their names (node/toolkit/peer-naming.ts). */
+/**
+ * Replaces peer ids by names in a failure's text. The fields of a failure keep the ids of peers, for programs. The
+ * operator's peer adds their names (node/toolkit/peer-naming.ts).
+ */
 function named(failure: Failure, text: string): string {
   const { peerNames } = failure as { readonly peerNames?: Readonly<Record<string, unknown>> | null }
   if (!peerNames) return text
@@ -324,7 +350,7 @@ export class GodwitError extends Error {
   }
 }
 
-/** The failure of a caught error; any other error than ours and the system's is a bug. */
+/** Converts a caught error into a failure. Anything but a GodwitError or a system error counts as a bug. */
 export function failureOf(error: unknown): Failure {
   if (error instanceof GodwitError) return error.failure
   const code = (error as NodeJS.ErrnoException | undefined)?.code

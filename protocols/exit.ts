@@ -9,13 +9,16 @@ const SHELL = '/bin/sh'
 
 type StandardStream = { readonly _handle?: { setBlocking?(isBlocking: boolean): void } | null }
 
-/** Listeners of `exit` run as usual. Only for the main thread. */
+/** Ends the process after the listeners of `exit` have run as usual. Call it only on the main thread. */
 export function exit(code: number): never {
   if (process.platform === 'linux' && existsSync(SHELL)) process.on('exit', exitThroughShell)
   return process.exit(code)
 }
 
-/** Node has no `_exit`. With `execve` the kernel ends all other threads, and the shell gives the exit status. */
+/**
+ * Replaces the process by a shell that exits, because Node has no `_exit`. With `execve` the kernel ends all other
+ * threads, and the shell gives the exit status.
+ */
 function exitThroughShell(code: number): void {
   // Node makes pipes non-blocking until its own exit. The next command of a script shares them, and would fail with EAGAIN.
   for (const stream of [process.stdin, process.stdout, process.stderr])

@@ -9,7 +9,7 @@ import { failed, type Outcome } from './outcome.ts'
 import { clipped, optional, record, text } from './shape.ts'
 import { spelled } from './phrases.ts'
 
-/** Fits NO_HOST with a reason for each of 256 hosts. */
+/** The longest JSON of a failure, which fits NO_HOST with a reason for each of 256 hosts. */
 const DETAIL_LENGTH_MAX = 32 * 1024
 const SENTENCE_LENGTH_MAX = 300
 
@@ -45,10 +45,10 @@ const FIRST_CODES: ReadonlySet<Code> = new Set<Code>([
   ...(['NOT_HELD', 'NO_SOURCE', 'FILE_UNCHOSEN', 'SOURCE_SILENT', 'SOURCE_REFUSED'] as const),
 ])
 
-/** The failure as the first release knows it. */
+/** Converts a failure into a form that the first release understands. */
 function plain(failure: Failure): Failure {
   if (FIRST_CODES.has(failure.code)) return spelled(failure)
-  // It prints the text of USAGE unchanged.
+  // Other codes become USAGE, whose text the first release prints unchanged.
   const [why, next] = [describeFailure(failure), nextStep(failure)]
   return { code: 'USAGE', why: why.slice(0, SENTENCE_LENGTH_MAX), ...(next !== undefined && { next }) }
 }
@@ -80,7 +80,7 @@ export function decodeFailure(frame: Uint8Array): Failure {
   )
 }
 
-/** Undefined for an unknown code, and for details that its rule cannot print. */
+/** Parses a failure. Returns undefined for an unknown code, and for details that the code's rule cannot print. */
 function readable(code: string, detail: string): Failure | undefined {
   if (!Object.hasOwn(RULES, code)) return undefined
   try {
@@ -91,11 +91,14 @@ function readable(code: string, detail: string): Failure | undefined {
   }
 }
 
-/** An answer that a group stores as JSON: `failure` for the first release, `exact` for later ones. */
+/**
+ * Converts an outcome into the JSON that a Raft group stores. The first release reads `failure`, and later releases
+ * read `exact`.
+ */
 export const outcomeToJson = (outcome: Outcome<unknown>): object =>
   outcome.ok ? outcome : { ...failed(plain(outcome.failure)), exact: outcome.failure }
 
-/** Undefined if `value` is not an outcome. */
+/** Parses an outcome that a Raft group has stored. Returns undefined if `value` is not an outcome. */
 export function outcomeFromJson(value: unknown): Outcome<unknown> | undefined {
   const { ok: isOk, failure, exact } = (value ?? {}) as { ok?: unknown; failure?: unknown; exact?: unknown }
   if (typeof isOk !== 'boolean') return undefined

@@ -40,9 +40,9 @@ import { GodwitError } from './errors.ts'
 export type Feature = {
   readonly level: number
   readonly name: string
-  /** What is not there below the level. */
+  /** The commands and fields that are unavailable below this level. */
   readonly gates: string
-  /** How the group does without it. */
+  /** How the group behaves until it reaches this level. */
   readonly until: string
 }
 
@@ -87,7 +87,7 @@ export const UNATTENDED = 38
 export const BARRED_VMS = 39
 export const FAST_DISKS = 40
 
-/** docs/internals/protocols.md is printed from this table. */
+/** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
   {
     level: STAGGERED_ELECTIONS,
@@ -354,16 +354,19 @@ export const FEATURES: readonly Feature[] = [
   },
 ]
 
-/** What the first release knows, which says so only as a member of a group. */
+/** The feature level of the first release. That release reports its level only as a member of a group. */
 export const FIRST_RELEASE_LEVEL = 7
-/** What this version knows. */
+/** The highest feature level that this version supports. */
 export const FEATURE_LEVEL = FEATURES.length
 assert(FEATURES.every(({ level }, at) => level === at + 1))
 
 export const featureName = (level: number): string =>
   FEATURES[level - 1]?.name ?? `the features of level ${level}`
 
-/** The lowest level at which nothing of an encoded message is left out or refused; 0 for what cannot be read at any. */
+/**
+ * Returns the lowest feature level at which no part of an encoded message is left out or refused. Returns 0 if no level
+ * can read the message.
+ */
 export function levelOf<T>(kind: Codec<T>, data: Uint8Array): number {
   const message = readable(kind, data)
   if (message === undefined) return 0
@@ -375,7 +378,7 @@ export function levelOf<T>(kind: Codec<T>, data: Uint8Array): number {
   return FEATURE_LEVEL
 }
 
-/** Undefined for what nobody at that level can read, whatever its decoder has against it. */
+/** Decodes a message at a feature level. Returns undefined if the decoder refuses the message for any reason. */
 export function readable<T>(kind: Codec<T>, data: Uint8Array, level?: number): T | undefined {
   try {
     return kind.decode(data, level)

@@ -1,17 +1,20 @@
-/** What a site tells the mesh about each of its fleets. */
+/** The report that a site sends to the mesh about each of its fleets. */
 import { UNATTENDED } from './features.ts'
 import { name } from './ids.ts'
 import { FLEET_COUNT_MAX } from './limits.ts'
 import { boolean, clipped, integer, known, type Of, optional, record, since, text } from './shape.ts'
 
-/** 0: none. */
+/** The number of a fleet's revision, where 0 means no revision. */
 export const revisionNumber = integer(0, 2 ** 32)
 
-/** What a fleet had made of a VM's disks at one moment. Its spec has the rest: images and hardware. */
+/**
+ * The fleet revision and user data with which a VM's disks were set up. The VM's spec records the images and the
+ * hardware.
+ */
 export const diskRevision = record({ number: revisionNumber, userDataDigest: text(64, 0) })
 export type DiskRevision = Of<typeof diskRevision>
 
-/** How far a site is with the revision that it is to run. */
+/** The states of a site's progress towards the revision that it should run. */
 export const SITE_STATES = {
   blocked: 'it cannot go on, for the reason shown: no room, no quota, no signature, a name that is taken',
   fetching: 'it downloads the images',
@@ -32,20 +35,23 @@ const count = integer(0, FLEET_COUNT_MAX)
 
 export const fleetReport = record({
   name,
-  /** The oldest that one of its VMs has. */
+  /** The oldest revision that one of the fleet's VMs at the site has. */
   revision: revisionNumber,
   /** The revision that `state` is about. */
   target: revisionNumber,
   state: known<SiteFleetState>('blocked', ...(Object.keys(SITE_STATES) as SiteFleetState[])),
   why: optional(clipped(300)),
-  /** VMs that are to run now. */
+  /** The number of VMs that should currently run. */
   running: count,
-  /** Keys that were changed at the site, and those of them that the files have changed since. */
+  /**
+   * `changes` counts the keys that were changed at the site. `conflicts` counts how many of them the fleet's files have
+   * changed since.
+   */
   changes: optional(integer(0, 2 ** 16)),
   conflicts: optional(integer(0, 2 ** 16)),
-  /** Of a fleet of hosts: the feature level of the site's group, which all its hosts have for good. */
+  /** For a fleet of hosts, the feature level of the site's group, below which no host of the site can go back. */
   level: since(UNATTENDED, optional(integer(0, 2 ** 16))),
-  /** Of a fleet of hosts: one of them has to keep its revision yet, or to go back. */
+  /** For a fleet of hosts, whether some host still has to make its trial revision permanent or roll back. */
   isUnkept: since(UNATTENDED, optional(boolean)),
 })
 export type FleetReport = Of<typeof fleetReport>

@@ -1,9 +1,15 @@
 /** The names to which a service answers. Pure. */
 
-/** Each doubles the spellings. A longer name has only the two with one kind of separator. */
+/**
+ * The most hyphens for which all spellings are generated, because each hyphen doubles their number. A name with more
+ * hyphens is spelled either with only `-` or with only `_`.
+ */
 const SEPARATORS_MAX = 4
 
-/** With `_` for any `-`. Messages between peers carry only the latter. */
+/**
+ * Returns the spellings of a service's name, in which any `-` may be `_`. Messages between peers carry only the
+ * spelling with `-`.
+ */
 export function spellingsOf(service: string): string[] {
   const [first = '', ...rest] = service.split('-')
   if (rest.length > SEPARATORS_MAX) return [service, service.replaceAll('-', '_')]

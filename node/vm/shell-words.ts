@@ -1,6 +1,6 @@
-/** Lines of a shell, and their words. Pure. */
+/** Splits shell command lines into words, and quotes words into a line. Pure. */
 
-/** Splits as a shell does, and expands nothing. Undefined if a quote has no end. */
+/** Splits a line into words as a shell does, but expands nothing. Returns undefined if a quote is not closed. */
 export function wordsOf(line: string): string[] | undefined {
   const words: string[] = []
   let word: string | undefined

@@ -3,7 +3,7 @@ import { protection, type Protection } from './spec-protection.ts'
 
 let parsed: { readonly text: string; readonly rule: Protection } = { text: '{}', rule: {} }
 
-/** Keys of later versions are left out. */
+/** Parses a site's default protection rule, leaving out the keys of later versions. */
 export function siteRule(text = '{}'): Protection {
   if (parsed.text !== text) parsed = { text, rule: protection.strip().safeParse(JSON.parse(text)).data ?? {} }
   return parsed.rule

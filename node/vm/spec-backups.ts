@@ -1,4 +1,7 @@
-/** The schema of a place of backups, which specs and requests share. Its messages never repeat the text: it may be a URL with a secret. */
+/**
+ * The schema of a backup repository's location, which specs and requests share. Its error messages never quote the
+ * input, which may be a URL with a secret.
+ */
 import { z } from 'zod'
 
 const FOLDER = /^(\/(?!\.\.?(\/|$))[^/\p{Cc}]+)+$/u

@@ -14,22 +14,22 @@ import { type NewSpec, storedSpec, unplaced } from './spec.ts'
 const crossChecks = (spec: NewSpec, context: z.RefinementCtx): void =>
   crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
 
-/** Reads specs from operators. */
+/** The schema for the spec of an existing VM, as an operator writes it. */
 export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks), withImpliedFirmware)
 
-/** Reads the spec of a new VM. */
+/** The schema for the spec of a new VM. */
 export const newSpec = withSizeAlias(
   'memory',
   unplaced.overwrite(withChangesDisk).superRefine(crossChecks),
   withImpliedFirmware,
 )
 
-/** Drives that the SATA controller of q35 has. */
+/** The most CD-ROM drives of a VM, which is the number of ports of q35's SATA controller. */
 const DISCS_MAX = 6
 
 type Refuse = (path: (string | number)[], message: string) => void
 
-/** Checks that involve more than one key. The operator sees the first refusal. */
+/** Runs the checks that involve more than one key. The operator sees the first refusal. */
 function crossCheck(spec: NewSpec, refuse: Refuse): void {
   checkProgram(spec, refuse)
   checkRuntime(spec, refuse)

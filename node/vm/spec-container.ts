@@ -2,12 +2,12 @@
 import { z } from 'zod'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 
-/** The whole spec is bounded too; these only make the refusal name its key. */
+/** The whole spec has a size limit too. These limits only let the error name the key that is too large. */
 const WORDS_MAX = 256
 const TEXT_MAX = 8_192
 export const MOUNTS_MAX = 64
 
-/** YAML reads `5432` and `true` as other types, and a program gets text either way. */
+/** The schema of a text for a program. YAML reads `5432` and `true` as other types, so these are converted to text. */
 export const word = z.preprocess(
   (value) => (typeof value === 'boolean' || Number.isSafeInteger(value) ? String(value) : value),
   z

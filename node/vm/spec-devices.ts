@@ -92,7 +92,7 @@ export const disk = withSizeAlias(
 
 const ipAddress = z.union([z.ipv4(), z.ipv6()], 'must be an IP address, without a prefix')
 
-/** Of an address that the schema has accepted. */
+/** Whether an address that the schema has already accepted is IPv6. */
 export const isIpv6 = (address: string): boolean => address.includes(':')
 
 export const nic = z.strictObject({
@@ -165,7 +165,7 @@ export const nic = z.strictObject({
 
 type Refuse = (path: (string | number)[], message: string) => void
 
-/** Checks of a disk that involve more than one key. */
+/** Runs the checks of a disk that involve more than one key. */
 export function checkDisk({ image, sizeMiB, media, volume }: z.infer<typeof disk>, refuse: Refuse): void {
   if (media === 'cdrom' && volume !== undefined) refuse(['volume'], 'a cdrom is no volume')
   if (media === 'cdrom' && image === undefined) refuse(['image'], 'a cdrom needs an image')
@@ -174,7 +174,7 @@ export function checkDisk({ image, sizeMiB, media, volume }: z.infer<typeof disk
     refuse(['sizeMiB'], 'a disk without an image needs a size')
 }
 
-/** Checks of a card that involve more than one key. */
+/** Runs the checks of a NIC that involve more than one key. */
 export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
   const { kind, bridge, mac, vlan, forwards } = card
   if (kind === 'bridge' && bridge === undefined)

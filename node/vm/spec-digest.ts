@@ -1,7 +1,7 @@
 /** Tells whether a spec is still the one that an operator has read. */
 import { hash } from 'node:crypto'
 
-/** Of a spec as `vm show` has it. The order of keys does not count. */
+/** Returns the SHA-256 of a spec as `vm show` prints it. The order of keys does not affect the digest. */
 export const digestOf = (spec: object): string => hash('sha256', JSON.stringify(spec, sorted))
 
 const sorted = (_: string, value: unknown): unknown =>

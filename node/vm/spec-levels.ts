@@ -19,7 +19,10 @@ import { hardwareKeys } from './hardware.ts'
 import { hasPrefix } from './check-text.ts'
 import { isStack } from './container-members.ts'
 
-/** Each key that the last release lacks, as a test of a spec. */
+/**
+ * The spec keys that older releases lack. Each row has a feature level, and a test of whether a spec uses the keys of
+ * that level.
+ */
 const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
   [
     POINTS,

@@ -5,17 +5,17 @@
  */
 
 export type SpecOption = {
-  /** For the spec's page and the API. */
+  /** The key's description in the reference of the spec and in the API. */
   readonly description: string
-  /** For `--help`. */
+  /** The flag's description in `--help`. */
   readonly summary: string
   /** The summary of a flag `--no-KEY`, which removes the key. */
   readonly removal?: string
 } & (
   | { readonly isSwitch: true }
-  /** `word` stands for the value in `--help`. */
+  /** `word` is the placeholder for the value in `--help`. */
   | ({ readonly word: string } &
-      /** `spellings`: other words for choices. */
+      /** `spellings` maps alternative words to the choices that they mean. */
       (
         | { readonly choices: readonly string[]; readonly spellings?: Readonly<Record<string, string>> }
         | { readonly min: number; readonly max: number }

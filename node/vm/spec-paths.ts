@@ -1,19 +1,19 @@
-/** A spec as values by dotted path, such as `protect.rpo`. Fleets merge and lock a spec by these paths. */
+/** Flattens a spec into values by dotted path, such as `protect.rpo`. Fleets merge and lock a spec by these paths. */
 import { isDeepStrictEqual as isSame } from 'node:util'
 import { slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
 import { merge } from './changed-spec.ts'
 
-/** Merged key by key. Any other value is one. */
+/** The maps that are merged key by key. Any other value is treated as a whole. */
 const MAPS = ['container', 'container.env', 'labels', 'placement', 'protect']
 
-/** No operator sets these. */
+/** The keys that comparisons ignore, because no operator sets them on an existing VM. */
 const UNCOMPARED = ['applied', 'cloudInit', 'removedDisks']
 
 export const isUnder = (keys: readonly string[], key: string): boolean =>
   keys.some((each) => key === each || key.startsWith(`${each}.`))
 
-/** The keys whose values differ. */
+/** Returns the dotted paths at which two specs differ. */
 export function keysBetween(one: VmSpec, other: VmSpec): string[] {
   const [a, b] = [flat(one), flat(other)]
   return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
@@ -24,7 +24,7 @@ export function flat({ disks, ...spec }: VmSpec): Map<string, unknown> {
   const add = (key: string, value: unknown): void => {
     const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
     for (const [part, each] of inner) add(`${key}.${part}`, each)
-    // An empty rule is not the same as none.
+    // An empty `placement` or `protect` is kept as a value, because an empty rule differs from no rule.
     if (inner.length === 0 && !['container', 'container.env', 'labels'].includes(key)) values.set(key, value)
   }
   for (const [key, value] of Object.entries(spec)) if (!UNCOMPARED.includes(key)) add(key, value)

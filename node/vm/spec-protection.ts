@@ -59,7 +59,7 @@ function fitsDay({ at, every }: BackupRule): boolean {
   return at === undefined || ms % DAY_MS === 0 || (DAY_MS % ms === 0 && ms % 60_000 === 0)
 }
 
-/** A copy on site, one off site, and two to spare. */
+/** The most backup rules of a VM: one for a copy on site, one for a copy off site, and two to spare. */
 const BACKUP_RULES_MAX = 4
 
 const isRpo = (text: string): boolean => (parseSpan(text)?.ms ?? 0) >= RPO_MS_MIN
@@ -115,7 +115,7 @@ export type Protection = z.infer<typeof protection>
 
 const word = z.string()
 
-/** A change of a VM's rule (rule-changes.ts). Its values are checked as a part of the changed spec. */
+/** A change of a VM's protection rule (rule-changes.ts). Its values are checked as a part of the changed spec. */
 export const ruleChange = z.strictObject({
   changes: z.record(word.max(64), z.unknown()).optional().describe('merge patch for the rule in force'),
   reset: z.enum(['off', 'default']).optional().describe("off: an empty rule; default: the site's"),

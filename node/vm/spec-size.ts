@@ -36,8 +36,8 @@ export function withSizeAlias<A extends keyof typeof SPEC_ALIASES, S extends z.Z
 }
 
 /**
- * In MiB; undefined when the text is not a size, or not a whole number of MiB. G and GB mean GiB, as for all sizes of
- * memory and disks here: `2G` is 2,048 MiB, not 1,907.
+ * Parses a size into MiB. Returns undefined when the text is not a size, or not a whole number of MiB. G and GB mean
+ * GiB, as for all sizes of memory and disks here: `2G` is 2,048 MiB, not 1,907.
  */
 export function parseSize(text: string): number | undefined {
   const [, number, unit = 'm'] = /^(\d{1,9}(?:\.\d{1,3})?) ?(?:([mgt])i?b?)?$/i.exec(text.trim()) ?? []

@@ -17,7 +17,10 @@ import { userDataFor } from './user-data-format.ts'
 import { envFileFault } from './env-file.ts'
 import { isContainer } from './runtimes.ts'
 
-/** Only for text that people write: a spec that a program sends may hold any text for cloud-init. */
+/**
+ * The schema of a spec file, which also validates the texts for cloud-init. It is only for specs that people write,
+ * because a program may send any text for cloud-init.
+ */
 export const writtenSpec = newSpec.transform((spec, context): NewSpec => {
   const { cloudInit } = spec
   if (cloudInit === undefined) return spec
@@ -39,7 +42,7 @@ export const writtenSpec = newSpec.transform((spec, context): NewSpec => {
   return { ...spec, cloudInit: { ...cloudInit, userData: read.text } }
 })
 
-/** @param copy Name of the new VM, where the text shows an existing one. */
+/** @param copy The name of the new VM, if the text is the output of `vm show` for an existing VM. */
 export function parseSpec(text: string | Uint8Array, file: string, copy?: string): Outcome<NewSpec> {
   const bytesMax = SPEC_BYTES_MAX
   const fault = (why: string): Outcome<never> =>
@@ -62,9 +65,12 @@ export function parseSpec(text: string | Uint8Array, file: string, copy?: string
   return bytes <= bytesMax ? parsed : fault(`${bytes} bytes as JSON with all defaults, over ${bytesMax}`)
 }
 
-/** The spec in the folder of `vm export`. Its user data is what the VM had, whichever program reads it. */
+/**
+ * Parses the spec in the folder of `vm export`. Its user data is not validated, because it is what the VM had,
+ * whichever program reads it.
+ */
 export const parseExportedSpec = (text: Uint8Array, file: string): Outcome<NewSpec> =>
-  // YAML indents each line of the user data.
+  // The size limit is larger than usual, because YAML indents each line of the user data.
   parseYaml({
     code: 'SPEC_INVALID',
     file,
@@ -74,7 +80,10 @@ export const parseExportedSpec = (text: Uint8Array, file: string): Outcome<NewSp
     aliases: SPEC_ALIASES,
   })
 
-/** Text from web pages may hold spaces that YAML takes for letters, and that look like any other. */
+/**
+ * Points a parse failure at a no-break space, if the text has one. Text from web pages may hold such spaces, which look
+ * normal but which YAML treats as letters.
+ */
 function withNoBreakSpace<T extends Outcome<never>>(parsed: T, text: string): T | Outcome<never> {
   if (parsed.ok || parsed.failure.code !== 'SPEC_INVALID') return parsed
   const found = /^[^#"'\n]*?\u00a0/m.exec(text)
@@ -84,7 +93,7 @@ function withNoBreakSpace<T extends Outcome<never>>(parsed: T, text: string): T 
   return failed({ ...parsed.failure, line, column: found[0].length, key: 'yaml', why })
 }
 
-/** The id of the VM that a text shows, if `vm show` printed it. */
+/** Returns the id of the VM if the text is the output of `vm show`. */
 export function shownVm(text: string | Uint8Array): string | undefined {
   const parsed = parseYaml({
     code: 'SPEC_INVALID',
@@ -96,14 +105,17 @@ export function shownVm(text: string | Uint8Array): string | undefined {
   return parsed.ok ? parsed.value.item.vm.id : undefined
 }
 
-/** Path of the spec in what `vm show` prints, which is the answer in an envelope; empty for a spec alone. */
+/**
+ * Returns the path of the spec within the output of `vm show`, and adapts that spec for a new VM. Returns an empty path
+ * for a plain spec.
+ */
 function openShown(value: unknown, copy: string | undefined): string[] {
   const { kind, item } = (value ?? {}) as { kind?: unknown; item?: { spec?: Record<string, unknown> } }
   const spec = item?.spec
   if (kind !== 'vm-detail' || typeof spec !== 'object' || spec === null) return []
   if (copy !== undefined && copy !== spec['name']) delete spec['uuid']
   if (copy !== undefined) spec['name'] = copy
-  // A VM without a number has the first layout, while a new spec without one asks for the newest.
+  // An existing VM without `machine` has layout 1, while a new spec without the key asks for the newest layout.
   spec['machine'] ??= 1
   return ['item', 'spec']
 }

@@ -47,9 +47,9 @@ const cpuModel = z
   .string()
   .max(64)
   .regex(/^[A-Za-z0-9._-]+$/)
-  // QEMU would print a list instead of starting the guest.
+  // With `-cpu help` QEMU would print a list instead of starting the guest.
   .refine((model) => model !== 'help', 'help is not a CPU model')
-  // Proxmox writes x86-64-v2-AES.
+  // CPU levels are accepted in upper case too, because Proxmox writes x86-64-v2-AES.
   .overwrite((model) => (CPU_LEVELS.has(model.toLowerCase()) ? model.toLowerCase() : model))
 
 function schemaOf(option: SpecOption): z.ZodType {
@@ -68,8 +68,8 @@ const options = Object.fromEntries(
 ) as { [Key in keyof typeof SPEC_OPTIONS]: z.ZodOptional<z.ZodType<ValueOf<(typeof SPEC_OPTIONS)[Key]>>> }
 
 /**
- * Reads specs that are in a log already. They were cross-checked when they were created, so a new check cannot break
- * them.
+ * The schema for specs that are in a log already. They were cross-checked when they were created, so a new check cannot
+ * break them.
  */
 export const storedSpec = z.strictObject({
   version: z.literal(1).default(1).describe('version of this schema'),
@@ -112,7 +112,7 @@ export const storedSpec = z.strictObject({
     .default('bios')
     .describe('firmware the guest boots with; `secureBoot` and arm64 imply uefi'),
   ...options,
-  // Without the key older peers can run the VM.
+  // These keys are dropped at their default values, so that older peers can run the VM.
   project: options.project.overwrite((project) => (project === 'default' ? undefined : project)),
   runtime: options.runtime.overwrite((runtime) => (runtime === QEMU ? undefined : runtime)),
   arch: options.arch.overwrite((arch) => (arch === 'x86-64' ? undefined : arch)),
@@ -215,6 +215,9 @@ export const storedSpec = z.strictObject({
 
 export type VmSpec = z.infer<typeof storedSpec>
 
-/** Without `machine` or `cpuModel` a new VM gets what the hosts of its site have (new-machine.ts). */
+/**
+ * The schema of a spec before placement. Without `machine` or `cpuModel` a new VM gets what the hosts of its site have
+ * (new-machine.ts).
+ */
 export const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
 export type NewSpec = z.infer<typeof unplaced>

@@ -7,12 +7,15 @@ import { isMap, isScalar, isSeq, parseDocument } from 'yaml'
 
 const KEY = 'ssh_authorized_keys'
 const HEADER = '#cloud-config\n'
-/** A line of authorized_keys, with or without options before the type. */
+/** Matches a line of authorized_keys, with or without options before the type. */
 const PUBLIC_KEY = /(^|\s)(ssh-|ecdsa-sha2-|sk-)[\w@.-]+[ \t]+AAAA[A-Za-z0-9+/]{20,}={0,3}(\s|$)/
 
 type Refused = { readonly why: string }
 
-/** The keys in a file like id_ed25519.pub or authorized_keys. No refusal repeats a line, which may be a secret. */
+/**
+ * Returns the keys in a file like id_ed25519.pub or authorized_keys. No error message quotes a line, which may be a
+ * secret.
+ */
 export function keysIn(text: string): string[] | Refused {
   if (/PRIVATE KEY|^PuTTY-User-Key-File/m.test(text))
     return { why: 'this is a private key: give the public one, whose name ends in .pub' }
@@ -25,7 +28,10 @@ export function keysIn(text: string): string[] | Refused {
   return lines.some(isKey) ? lines.filter(isKey) : { why: 'it holds no key' }
 }
 
-/** `hasNoDefaultUser`: cloud-init gives these keys to the image's default user, whom the user data leaves out. */
+/**
+ * Returns the user data with the keys added. `hasNoDefaultUser` warns that the user data leaves out the image's default
+ * user, to whom cloud-init gives the keys.
+ */
 export function withSshKeys(
   userData: string | undefined,
   keys: readonly string[],
@@ -61,11 +67,14 @@ function merged(text: string, wanted: readonly string[]): ReturnType<typeof with
   return { text: result, hasNoDefaultUser: Array.isArray(users) && !users.includes('default') }
 }
 
-/** Of the same length: cloud-init takes a carriage return alone for the end of a line. */
+/**
+ * Parses YAML, treating a lone carriage return as a line break as cloud-init does. Offsets in the document are valid in
+ * the original text.
+ */
 const documentOf = (text: string) =>
   parseDocument(text.replaceAll(/\r(?!\n)/g, '\n'), { version: '1.1', uniqueKeys: false, strict: false })
 
-/** Undefined for what is not a map in YAML. */
+/** Returns the YAML map in the text, or undefined if the text is not a map. */
 function valueOf(text: string): Record<string, unknown> | undefined {
   try {
     const document = documentOf(text)
@@ -76,7 +85,7 @@ function valueOf(text: string): Record<string, unknown> | undefined {
   }
 }
 
-/** The new keys come first. */
+/** Inserts SSH keys into the text of a cloud-config, before any existing keys. */
 function inserted(text: string, keys: readonly string[]): string {
   const end = /\r\n?|\n/.exec(text)?.[0] ?? '\n'
   const at = (offset: number, added: string): string => text.slice(0, offset) + added + text.slice(offset)

@@ -1,7 +1,7 @@
 /** The order in which VMs of one site start. */
 import { specOf } from './stored-spec.ts'
 
-/** Each VM after those that it depends on. */
+/** Sorts VMs so that each comes after the VMs that it depends on. */
 export function inStartOrder<V extends { readonly name: string; readonly spec: string }>(
   vms: readonly V[],
 ): V[] {

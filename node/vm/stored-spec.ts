@@ -23,15 +23,24 @@ type Stored = { readonly spec: string }
 type Path = readonly PropertyKey[]
 type Parsed = { readonly spec: VmSpec; readonly unsupported: readonly string[] }
 
-/** Each round sets aside the values of one fault; a text with more faults than this is not a spec. */
+/**
+ * The most parse attempts for one spec. Each attempt sets aside the values of one error, and a text with more errors is
+ * not a spec.
+ */
 const ROUNDS_MAX = 32
-/** By record, because reconciliation reads the spec of every VM of the host each second. */
+/** Caches the parsed spec of each record, because reconciliation reads the spec of every VM of the host each second. */
 const records = new WeakMap<Stored, { readonly text: string; readonly parsed: Parsed }>()
-/** By text, for callers that have no record: placement compares one spec with each host. */
+/**
+ * The size of the cache by spec text. That cache serves callers without a record, such as placement, which compares one
+ * spec with each host.
+ */
 const CACHE_MAX = 256
 const cache = new Map<string, Parsed>()
 
-/** By the whole spec as JSON. To find the defaults takes one parse for each key, and each recovery point writes its VM's spec. */
+/**
+ * Caches the results of `writeSpec` by the spec's JSON. Finding the defaults takes one parse for each key, and each
+ * recovery point writes its VM's spec.
+ */
 const written = new Map<string, string>()
 
 export const writeSpec = (spec: VmSpec): string =>
@@ -41,13 +50,19 @@ export const writeSpec = (spec: VmSpec): string =>
 
 export const specOf = (stored: Stored): VmSpec => parsedOf(stored).spec
 
-/** A VM that has arrived at a site under a free name still has its old name in its stored spec. */
+/**
+ * Returns a VM's spec with the VM's current name. A VM that got another name when it arrived at a site still has its
+ * old name in its stored spec.
+ */
 export const namedSpecOf = (vm: Stored & { readonly name: string }): VmSpec => ({
   ...specOf(vm),
   name: vm.name,
 })
 
-/** Paths of what the first release cannot read: its keys are fixed, and each of its disks has an image. */
+/**
+ * Returns the paths in a spec that the first release cannot read. That release has a fixed set of keys, and needs an
+ * image for each disk.
+ */
 export function keysOfNewer({ spec }: Stored): string[] {
   const root = JSON.parse(spec) as Record<string, unknown>
   const list = (key: string): [string, unknown][] =>
@@ -62,10 +77,13 @@ export function keysOfNewer({ spec }: Stored): string[] {
   ]
 }
 
-/** Paths of the keys that this version does not support; empty when the VM can be started. */
+/** Returns the paths of the keys that this version does not support. The VM can be started only if there are none. */
 export const unsupportedIn = (stored: Stored): readonly string[] => parsedOf(stored).unsupported
 
-/** A record stays the same object while its spec changes, so the text is compared. */
+/**
+ * Returns the parsed spec of a record, from the cache if possible. A record stays the same object while its spec
+ * changes, so the text is compared too.
+ */
 function parsedOf(stored: Stored): Parsed {
   const last = records.get(stored)
   if (last?.text === stored.spec) return last.parsed

@@ -1,8 +1,9 @@
 /**
- * Twins: VMs whose guests are the same machine, with the same MAC addresses and instance id. A fork, and a VM that comes back from a
- * backup, is a twin of its original.
+ * Twins: VMs whose guests are the same machine, with the same MAC addresses and instance id. A fork, and a VM that
+ * comes back from a backup, is a twin of its original.
  *
- * Twins share a part of their ids. So every list, point and backup tells them, also one of another mesh or of an older peer.
+ * Twins share a part of their ids. So every list, point and backup identifies twins, even if it comes from another mesh
+ * or an older peer.
  *
  *   site-TTTTTTTTTT MMMMMMMMMM RRRRRR    the time of creation; 50 random bits of the machine; 30 random bits of the VM
  */
@@ -12,7 +13,7 @@ const TIME_START = 9
 const MACHINE_START = 19
 const MACHINE_END = 29
 
-/** Equal for twins, and for no other VMs. */
+/** Returns the part of a VM's id that the VM shares with its twins, and with no other VM. */
 export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
 
 export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)

@@ -8,12 +8,12 @@ import { PARTIAL, writeWhole } from '../../storage/files/system/durable.ts'
 import { answer } from '../../storage/images/answer-promise.ts'
 
 export type UserDataFiles = {
-  /** Done once the file is synced. */
+  /** Stores a VM's user data, and calls `done` once the file is synced. */
   put(vm: VmId, text: string, done: Done<void>): void
-  /** Undefined when the VM has none. */
+  /** Reads a VM's user data, which is undefined if the VM has none. */
   get(vm: VmId, done: Done<string | undefined>): void
   remove(vm: VmId, done: Done<void>): void
-  /** The files that existed at the start, with their modification times. */
+  /** The files that existed when this peer started, with their modification times. */
   readonly found: readonly { readonly vm: VmId; readonly atMs: number }[]
 }
 

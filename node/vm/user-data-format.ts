@@ -5,15 +5,15 @@
  */
 import { WITHHELD } from './withheld-user-data.ts'
 
-/** First lines that cloud-init knows (cloudinit/handlers/__init__.py), in any case. */
+/** Matches the first lines that cloud-init knows (cloudinit/handlers/__init__.py), in upper or lower case. */
 const KNOWN = /^\s*(#include|#!|#cloud-config|#part-handler|#cloud-boothook|#upstart-job|## template: jinja)/i
-/** Such text may hold several parts, each with a type of its own. */
+/** Matches MIME user data, which may hold several parts, each with its own type. */
 const MIME = /^mime-version:/im
 const HEADER = '#cloud-config\n'
-/** Keys of cloud-config that most files have at least one of. */
+/** Matches common cloud-config keys. Most cloud-config files have at least one of them. */
 const KEYS =
   /^(users|user|password|chpasswd|ssh_authorized_keys|ssh_pwauth|packages|package_update|package_upgrade|runcmd|bootcmd|write_files|hostname|fqdn|manage_etc_hosts|timezone|locale|growpart|apt|mounts|disk_setup|fs_setup|ntp|final_message|power_state|ca_certs|keyboard|swap)\s*:/m
-/** The YAML from which `butane` makes the JSON of Ignition. No guest reads it. */
+/** Matches the YAML from which `butane` makes the JSON of Ignition. No guest reads it. */
 const BUTANE = /^variant:[ \t]*["']?(fcos|flatcar|openshift|r4e|fiot)\b/m
 
 /** Other programs that read the file `user-data` of a NoCloud seed. Their texts are passed on as they are. */
@@ -24,16 +24,16 @@ const READERS = {
     /^(#ps1(_sysnative|_x86)?|rem\s+cmd)\s|^\s*<(powershell|script)>/.test(text),
 } as const
 
-/** `reader`: absent for cloud-init. */
+/** User data that was accepted. `reader` names the program that reads it, unless that is cloud-init. */
 type Read = { readonly text: string; readonly reader?: keyof typeof READERS }
 
-/** @returns The text that the guest understands, or why it would ignore this one. */
+/** Returns the user data in a form that the guest understands, or why the guest would ignore it. */
 export function userDataFor(written: string): Read | { readonly why: string } {
   const text = written.replace(/^\uFEFF/, '')
   if (text.includes('\0')) return { why: 'holds zero bytes: save it as UTF-8 text' }
   if (text.trim() === '' || text === WITHHELD) return { text }
   if (KNOWN.test(text) || MIME.test(text.slice(0, 4096)))
-    // A shell looks for an interpreter named `sh\r`.
+    // A script gets Unix line endings, or the guest would look for an interpreter named `sh\r`.
     return { text: /^\s*#!/.test(text) ? text.replaceAll(text.includes('\n') ? '\r\n' : '\r', '\n') : text }
   const reader = (Object.keys(READERS) as (keyof typeof READERS)[]).find((each) => READERS[each](text))
   if (reader !== undefined) return { text, reader }

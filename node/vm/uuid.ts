@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import type { VmId } from '../../protocols/ids.ts'
 import type { VmSpec } from './spec.ts'
 
-/** Derived from the VM's id so that it survives moves: version 8 of RFC 9562. */
+/** Returns a UUID of version 8 (RFC 9562). It is derived from the VM's id, so that it survives moves. */
 export function uuidOf(vm: VmId): string {
   const bytes = createHash('sha256').update(`uuid ${vm}`).digest().subarray(0, 16)
   bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x80
@@ -11,6 +11,9 @@ export function uuidOf(vm: VmId): string {
   return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, '$1-$2-$3-$4-$5')
 }
 
-/** For a VM that takes the place of `vm` under a new id. A licence of Windows may be bound to it. */
+/**
+ * Returns the UUID for a Windows VM that replaces `vm` under a new id. It keeps the old UUID, to which its licence may
+ * be bound.
+ */
 export const keptUuid = (vm: VmId, { os, uuid = uuidOf(vm) }: VmSpec): Pick<VmSpec, 'uuid'> =>
   os === 'windows' ? { uuid } : {}

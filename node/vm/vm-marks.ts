@@ -1,15 +1,21 @@
-/** What is unusual about a VM. Its host knows it, and samples, digests and views pass it on. */
+/** Marks describe unusual conditions of a VM. The VM's host sets them, and samples, digests and views pass them on. */
 import type { COPY_STATES } from '../../protocols/pairs.ts'
 import type { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import type { HealthMark } from '../../protocols/health.ts'
 
-/** `at`: the name of its standby, empty without one. `why`: why the VM is not armed. */
+/**
+ * The state of a VM's synchronous copy. `at` is the name of the standby, or empty if there is none. `why` says why the
+ * VM is not armed.
+ */
 export type CopyMark = {
   readonly state: (typeof COPY_STATES)[number]
   readonly at: string
   readonly why: string
   readonly isAutomatic?: boolean | undefined
-  /** Since when it has been short of what its spec asks for. Missing for the first seconds of that, which are no problem. */
+  /**
+   * The time since which the copy has not met the VM's spec. It is absent for the first few seconds, which are not a
+   * problem.
+   */
   readonly since?: string | undefined
 }
 
@@ -41,7 +47,7 @@ export type VmMarks = {
   readonly unprotected?: { readonly kind: 'late' | 'paused'; readonly why: string } | undefined
 }
 
-/** Those that are set, without the other fields of `vm`. */
+/** Returns the marks that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
   const { asRoot, backupFault, copy, deviceFault, health, runsWith, safeAt, slow, takeover, unprotected } =
     vm ?? {}
@@ -71,7 +77,7 @@ const withoutUnset = ({ isAutomatic, since, ...copy }: CopyMark) => ({
   ...(since && { since }),
 })
 
-/** Of the guest while one runs, else of the next start. */
+/** Returns the CPUs and memory of the running guest, or those of the next start if the VM is off. */
 export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNullable<VmMarks['runsWith']> =>
   vm.runsWith ?? { cpus: vm.cpus, memoryMiB: vm.memoryMiB }
 

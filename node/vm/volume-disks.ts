@@ -5,7 +5,10 @@ import { MIB, slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
 import { digestOf } from './spec-digest.ts'
 import type { VmSpec } from './spec.ts'
 
-/** Placement counts all of it, and a volume can grow but not shrink. */
+/**
+ * The default size of a volume. It is small because placement counts the whole size, and a volume can grow but not
+ * shrink.
+ */
 export const DEFAULT_VOLUME_MIB = 1_024
 
 export type FreeVolume = {
@@ -20,7 +23,10 @@ export type VolumeFacts = {
   readonly image: (name: string) => DiskImage
 }
 
-/** A disk that is new to its VM. A volume that exists brings its data, and at least its size: `image` only says how a new one starts. */
+/**
+ * Completes a disk that is being attached to a VM. An existing volume keeps its data and at least its size, so `image`
+ * applies only to a new volume.
+ */
 export function attached<D extends SpecDisk>(disk: D, facts: VolumeFacts): D {
   if (disk.volume === undefined) return disk
   const free = facts.volume(disk.volume)
@@ -34,11 +40,14 @@ export function attached<D extends SpecDisk>(disk: D, facts: VolumeFacts): D {
   return { ...rest, sizeMiB, ...(free.content && { source: free.content }) } as D
 }
 
-/** Also one that is detached, and not yet stored. */
+/** Finds the disk of a volume in a spec, including a volume that is detached but not yet stored. */
 export const volumeDisk = ({ disks, removedDisks = [] }: VmSpec, name: string): SlottedDisk | undefined =>
   [...slotted({ disks }), ...slotted({ disks: removedDisks })].find(({ volume }) => volume === name)
 
-/** For another VM of the same site. Without a suffix they become ordinary disks. */
+/**
+ * Appends a suffix to the names of volumes, for use by another VM of the same site. Without a suffix the volumes become
+ * ordinary disks.
+ */
 export const withOwnVolumes = <D extends SpecDisk>(disks: readonly D[], suffix: string | undefined): D[] =>
   disks.map((disk) => {
     const { volume, ...rest } = disk

@@ -12,13 +12,16 @@
  */
 import type { VmSpec } from './spec.ts'
 
-/** A comment in user data, so harmless to a guest that reads it. Replicated: never change it. */
+/**
+ * The placeholder for withheld user data. It is a comment, so it is harmless to a guest that reads it. It is in
+ * replicated state, so never change it.
+ */
 export const WITHHELD = '# withheld by godwit: see vm show --user-data'
 
 export const withoutUserData = (spec: VmSpec): VmSpec =>
   spec.cloudInit === undefined ? spec : { ...spec, cloudInit: { ...spec.cloudInit, userData: WITHHELD } }
 
-/** The user data that the spec itself contains; undefined when it has none or withholds it. */
+/** Returns the user data that the spec itself contains, or undefined if the spec has none or withholds it. */
 export function userDataIn({ cloudInit }: VmSpec): string | undefined {
   return cloudInit === undefined || cloudInit.userData === WITHHELD ? undefined : cloudInit.userData
 }
@@ -26,6 +29,9 @@ export function userDataIn({ cloudInit }: VmSpec): string | undefined {
 export const isWithheld = ({ cloudInit }: Pick<VmSpec, 'cloudInit'>): boolean =>
   cloudInit?.userData === WITHHELD
 
-/** For the state of a Raft group: every peer and every version must get the same bytes, so no schema is applied. */
+/**
+ * Replaces the user data in a spec's JSON, for the state of a Raft group. Every peer and every version must get the
+ * same bytes, so no schema is applied.
+ */
 export const withheldText = (text: string): string =>
   JSON.stringify(withoutUserData(JSON.parse(text) as VmSpec))

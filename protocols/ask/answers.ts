@@ -1,4 +1,7 @@
-/** JSON in the frames of requests between peers: what cannot be sent or read is a failure, not an exception. */
+/**
+ * Encodes and decodes the JSON in requests between peers. An answer that cannot be encoded or decoded gives a failure,
+ * not an exception.
+ */
 import { failureOf, GodwitError } from '../errors.ts'
 import { whyUnbounded } from '../json-bounds.ts'
 import { failed, ok, type Outcome } from '../outcome.ts'
@@ -20,7 +23,10 @@ export function decodeAnswer(frame: Uint8Array): Outcome<unknown> {
   }
 }
 
-/** `at` names the field in the failure. @throws GodwitError FRAME_INVALID */
+/**
+ * Parses JSON from a peer and checks its bounds. `at` names the field in the failure.
+ * @throws GodwitError FRAME_INVALID
+ */
 export function parseJson(json: string, at: string, keysMax?: number): unknown {
   let value: unknown
   try {

@@ -1,54 +1,59 @@
 /**
- * How many bytes of bulk may be in flight on a socket: the throughput times the quickest round trip, and a short queue.
- * Routers may buffer a second or more, TCP fills all of it, and Raft messages would wait in that queue.
+ * Computes how much bulk data may be in flight on a socket: the throughput times the shortest round trip, plus a short
+ * queue. Routers may buffer a second or more, TCP fills all of it, and Raft messages would wait in that queue.
  *
  * BBR limits the data in flight the same way (Cardwell, Cheng et al., "BBR: Congestion-Based Congestion Control", ACM
  * Queue 14-5, 2016). Here pieces are counted that the receiver has acknowledged (pieces.ts), so the limit holds
  * whatever TCP does.
  *
- * Acknowledgements wait in the queues of the return path, which others fill, so each carries its send time: that queue
- * is not this peer's, and is added to the round trip. Without that, peers that send to each other slow each other down.
- * It may last for the whole transfer, so its base delay is never forgotten.
+ * Acknowledgements queue behind other traffic on the return path, so each carries its send time. This peer does not
+ * cause that delay, so the delay is added to the round trip. Without that, peers that send to each other slow each
+ * other down. That queue may last for the whole transfer, so the return path's base delay is never forgotten.
  */
 import { addSample, newQueueDelay, type QueueDelay, queueMs } from '../rate/queue-delay.ts'
 
 export type Link = {
-  /** The quickest round trip since the peer is connected. */
+  /** The shortest round trip since the peer connected. */
   readonly minRttMs: number
-  /** Sockets to other peers use it as well. */
+  /** Whether sockets to other peers use the link as well. */
   readonly isShared: boolean
 }
 
 export type CongestionWindow = {
-  /** The throughput of the last periods in bytes a ms, the newest last. */
+  /** The throughput of the last periods in bytes per ms, the newest last. */
   readonly speeds: number[]
-  /** Acknowledged in the current period. */
+  /** The bytes that were acknowledged in the current period. */
   periodBytes: number
   periodStartMs: number
   acknowledgedMs: number
-  /** Of acknowledgements. */
+  /** The queueing delay of acknowledgements on the return path. */
   readonly returnDelay: QueueDelay
   returnQueueMs: number
 }
 
-/** Longer than the bursts in which a busy host reads. The first periods are shorter, as TCP starts slowly. */
+/**
+ * The period over which throughput is measured, which is longer than the bursts in which a busy host reads. The first
+ * periods are shorter, to follow TCP's slow start.
+ */
 const PERIOD_MS = 500
 const FIRST_PERIOD_MS = 50
-/** 3 s. */
+/** The number of periods whose throughput is remembered, 3 s in total. */
 const PERIODS = 6
 /**
- * After such a pause there was mostly nothing to send, which says nothing about the link: the speeds stay as they are.
+ * The idle time after which a new period starts. Such a pause mostly means that there was nothing to send, so it must
+ * not lower the measured throughput.
  */
 const PAUSE_MS = 200
-/** 2 Mbit/s, before anything is measured. */
+/** The throughput that is assumed before the first measurement, in bytes per ms (2 Mbit/s). */
 const FIRST_SPEED = 250
-/** With a shorter queue, links run empty while hosts are busy. */
+/** The queueing delay that the window allows. With a shorter queue, links run empty while hosts are busy. */
 const QUEUE_MS = 80
 /**
- * Routers rarely buffer more. A longer delay is a clock that stopped, as in a guest that was paused, or a false report.
+ * The longest queueing delay on the return path that counts. Routers rarely buffer more, so a longer delay comes from a
+ * false report or a stopped clock, as in a paused guest.
  */
 const RETURN_QUEUE_MS_MAX = 1_000
-/** A lost packet arrives that many round trips later, and TCP holds back everything behind it. */
+/** The number of round trips by which a lost packet is late. TCP holds back all later data meanwhile. */
 const LOSS_TRIPS = 2
 
 export const newCongestionWindow = (): CongestionWindow => ({
@@ -61,9 +66,9 @@ export const newCongestionWindow = (): CongestionWindow => ({
 })
 
 /**
- * At least 1, so that something may always be sent. A socket with a link of its own goes by the peak throughput, with
- * enough in flight to bridge the repair of a loss. On a shared link it is the mean throughput: by the peaks, all
- * sockets together would fill the queue.
+ * Returns how many bytes may be in flight, which is at least 1 so that something can always be sent. A socket on a
+ * dedicated link uses the peak throughput, with enough in flight to bridge the repair of a loss. A socket on a shared
+ * link uses the mean throughput, because with their peaks all sockets together would fill the queue.
  */
 export function windowBytes({ speeds, returnQueueMs }: CongestionWindow, link: Link): number {
   const { minRttMs, isShared } = link
@@ -73,12 +78,12 @@ export function windowBytes({ speeds, returnQueueMs }: CongestionWindow, link: L
   return 1 + Math.max(...speeds) * (minRttMs + Math.max(QUEUE_MS, LOSS_TRIPS * minRttMs)) + returnBytes
 }
 
-/** Before the first bytes are sent while nothing is in flight. */
+/** Starts a new measurement period if the socket was idle. Call it before sending while nothing is in flight. */
 export function startSending(window: CongestionWindow, nowMs: number): void {
   if (nowMs > window.acknowledgedMs + PAUSE_MS) startPeriod(window, nowMs)
 }
 
-/** `acknowledgedMs`: when the other end sent the acknowledgement, by its own clock. */
+/** Records an acknowledgement. `acknowledgedMs` is the time at which the other end sent it, by that end's clock. */
 export function acknowledge(
   window: CongestionWindow,
   bytes: number,

@@ -1,7 +1,7 @@
 /**
- * How many lanes (sockets) a channel uses. Mostly one: it fills a link without packet loss, and more would take
- * bandwidth from others. On a link that loses packets at random, TCP limits each lane however empty the link is, so
- * more lanes bring more.
+ * Decides how many lanes (sockets) a channel uses. Usually it uses one lane, which fills a link without packet loss,
+ * and more would take bandwidth from others. On a link that loses packets at random, TCP limits each lane however empty
+ * the link is, so more lanes give more throughput.
  *
  *   one ──slow, not getting faster, no queue──▶ several ──no queue──▶ more
  *    ├◀── pause ── they bring no more: a cap or a disk limits ──┤
@@ -12,52 +12,62 @@ import { BULK_LANES_MAX } from '../limits.ts'
 /** A lane that gets faster by this factor between measurements has not reached its limit. */
 const RISING = 1.25
 /**
- * A lane that carries this much in a round trip has no relevant loss: so many packets pass where less than 0.05 % are
- * lost.
+ * A lane that carries this many bytes in a round trip has no relevant loss, because TCP sends that much only if less
+ * than 0.05 % of packets are lost.
  */
 const NO_LOSS_BYTES = 96 * 1024
 /**
- * Measurements that must show the limit before more lanes are tried: each is a few frames long, and may be off by as
- * much.
+ * The number of measurements that must show a single lane at its limit before more lanes are tried. Each measurement
+ * covers only a few frames, and may be off by as much.
  */
 const LIMITED_MIN = 2
-/** For so long a lane must be slow. BBR pauses for 200 ms every 10 s, and compared with that pause any number of lanes is a gain. */
+/**
+ * How long a single lane must be slow before more lanes are tried. BBR pauses for 200 ms every 10 s, and compared with
+ * that pause any number of lanes is a gain.
+ */
 const SLOW_MS_MIN = 600
-/** The first step from one lane; then the factor of each further step, which is smaller after there was a queue. */
+/**
+ * A channel goes from one lane to FIRST_LANES. Each further step multiplies the lanes by GROWTH_FIRST, or by the
+ * smaller GROWTH once a queue was seen.
+ */
 const FIRST_LANES = 16
 const GROWTH_FIRST = 3
 const GROWTH = 1.25
 /**
- * The factor that the first of them must bring. If they do not, they are tried again after a pause, which doubles each
- * time.
+ * The speedup that the first step to several lanes must give. Otherwise the channel returns to one lane, and tries
+ * again after a pause that doubles each time.
  */
 const GAIN = 1.5
-/** New lanes start slowly: the first measurement may come too early. */
+/**
+ * The number of measurements without a speedup that are tolerated. New lanes start slowly, so the first measurement may
+ * come too early.
+ */
 const DOUBTS_MAX = 1
 const PAUSE_MIN = 8
 const PAUSE_MAX = 512
 /**
- * A link is full when packets wait this long, as a part of its shortest round trip. A link that has been full since the
- * peers are connected is not recognized.
+ * A link counts as full when its queueing delay exceeds this fraction of its shortest round trip. A link that has been
+ * full ever since the peers connected is not recognized.
  */
 const QUEUE = 0.3
 
 export type LaneCount = {
   lanes: number
   growth: number
-  /** The last measurement. */
+  /** The speed and the round-trip time of the last measurement. */
   speed: number
   rttMs: number
   /**
-   * The speed of one lane, while it is not known whether several bring more, and how many measurements did not show it.
+   * The speed of a single lane, kept while several lanes are on trial. `doubts` counts the measurements of the trial
+   * that showed no speedup.
    */
   singleSpeed: number | undefined
   doubts: number
-  /** Measurements in a row at which one lane seemed to have reached its limit. */
+  /** The number of consecutive measurements at which one lane seemed to have reached its limit. */
   limited: number
   /** For how long the channel has been as slow as with packet loss. */
   slowMs: number
-  /** Measurements until several are tried, and the length of the next pause. */
+  /** The number of measurements until several lanes are tried again. `pause` is the length of the next such wait. */
   pauseLeft: number
   pause: number
 }
@@ -76,12 +86,12 @@ export const newLaneCount = (): LaneCount => ({
 })
 
 type Measurement = {
-  /** Bytes a ms that were acknowledged, while there was more to send. */
+  /** The acknowledged bytes per ms, measured while there was more to send. */
   readonly speed: number
   readonly tookMs: number
-  /** A cap or rate control allows no more: the link might carry it. */
+  /** Whether a bandwidth cap or rate control limited the speed, so that the link might carry more. */
   readonly isCapped: boolean
-  /** A round trip now, beside the channel, and the shortest since the peer is connected. */
+  /** The current round-trip time, measured outside the channel. `minRttMs` is the shortest since the peer connected. */
   readonly rttMs: number
   readonly minRttMs: number
 }
@@ -99,7 +109,7 @@ export function updateLaneCount(state: LaneCount, measured: Measurement): void {
     state.lanes = 1
     state.pauseLeft = state.pause
     state.pause = Math.min(PAUSE_MAX, state.pause * 2)
-    // Two round trips in a row, as a single answer may have been lost and sent again.
+    // Only two slow round trips in a row count as a queue, because a single answer may have been lost and sent again.
   } else if (Math.min(rttMs, last.rttMs) > (1 + QUEUE) * minRttMs) {
     state.lanes = Math.max(1, Math.floor((state.lanes * 3) / 4))
     state.growth = GROWTH

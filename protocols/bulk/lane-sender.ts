@@ -6,7 +6,7 @@
  *
  * With several lanes, little is in flight on each: what a socket has taken cannot be taken back, and a lane that lost a
  * packet delays all later pieces. A single lane has as much in flight as its socket takes, or as the congestion window
- * allows. Where it is fast, its frames are not split, as each piece costs CPU.
+ * allows. If that lane is fast, its frames are not split, as each piece costs CPU.
  */
 import { giveBack } from '../buffers.ts'
 import { BULK_AHEAD_PIECES } from '../limits.ts'
@@ -19,9 +19,9 @@ import {
 } from './congestion-window.ts'
 import { after, ahead, isBefore, packPiece, PIECE_BYTES } from './pieces.ts'
 
-/** A frame longer than this part of the window is split, as it is acknowledged only when all of it has arrived. */
+/** A frame longer than this fraction of the window is split, as it is acknowledged only when all of it has arrived. */
 const WHOLE_PART = 1 / 2
-/** In flight on one of several lanes: twice TCP's window at 1 % loss, whatever the round trip. */
+/** The most pieces in flight on each of several lanes. This is twice TCP's window at 1 % loss, whatever the round trip. */
 export const LANE_PIECES = 2
 
 type Flight = {
@@ -34,30 +34,33 @@ type Flight = {
 }
 
 export type Lane = {
-  /** Its socket takes no more for now. */
+  /** Whether the lane's socket accepts no more data at the moment. */
   isFull: boolean
-  /** Not acknowledged on this lane, in the order in which they were sent. */
+  /** The pieces that are not yet acknowledged on this lane, in the order in which they were sent. */
   readonly flights: Flight[]
 }
 
 type Terms = {
-  /** Only the first so many lanes are used. */
+  /** The number of lanes to use, counted from the first lane. */
   readonly lanes: number
-  /** A longer frame is split. */
+  /** The longest frame that is sent without splitting it. */
   readonly wholeBytesMax: number
-  /** Limits a single lane by the congestion window. Undefined: it has as much in flight as its socket takes. */
+  /**
+   * The link whose congestion window limits a single lane. Without it the lane has as much in flight as its socket
+   * accepts.
+   */
   readonly link?: Link | undefined
   readonly nowMs: number
 }
 
 export class LaneSender<L extends Lane> {
   readonly #lanes: readonly L[]
-  /** Frames; of the first, what is left of it. */
+  /** The frames that wait to be sent. The first entry may be the remainder of a partly sent frame. */
   readonly #waiting: { head: Uint8Array; body: Uint8Array; readonly isEnd: boolean }[] = []
-  /** In flight on a lane that closed. */
+  /** The pieces that were in flight on a lane that closed, and have to be sent again. */
   readonly #lost: Flight[] = []
   readonly #window = newCongestionWindow()
-  /** Of the next piece, and the highest that was acknowledged. */
+  /** The number of the next piece. `#newest` is the highest number that was acknowledged. */
   #number: number
   #newest: number
   waitingBytes = 0
@@ -73,7 +76,7 @@ export class LaneSender<L extends Lane> {
     return this.#waiting.length > 0
   }
 
-  /** Takes a frame; `body` may be lent, and is given back. */
+  /** Queues a frame. `body` may be a pooled buffer (buffers.ts), which is given back after use. */
   add(head: Uint8Array, body: Uint8Array): void {
     this.#waiting.push({ head: new Uint8Array(head), body, isEnd: false })
     this.waitingBytes += head.length + body.length
@@ -84,7 +87,7 @@ export class LaneSender<L extends Lane> {
     this.#waiting.push({ head: EMPTY, body: EMPTY, isEnd: true })
   }
 
-  /** The next frame to send and its lane; undefined while nothing may be sent. */
+  /** Returns the next frame to send and its lane, or undefined while nothing may be sent. */
   next({
     lanes,
     wholeBytesMax,
@@ -112,7 +115,8 @@ export class LaneSender<L extends Lane> {
     if (lane.flights.length === 0) startSending(this.#window, nowMs)
     const { head, body, isEnd } = first
     const bytes = head.length + body.length
-    // The receiver holds nothing larger than a piece ahead of its turn.
+    // A frame is sent whole only while the other lanes are empty, because the receiver buffers nothing larger than a
+    // piece out of order.
     const isWhole =
       bytes > PIECE_BYTES &&
       bytes <= Math.min(wholeBytesMax, flightBytesMax * WHOLE_PART) &&
@@ -139,7 +143,8 @@ export class LaneSender<L extends Lane> {
   }
 
   /**
-   * `atMs`: when the other end sent the acknowledgement, by its clock. False when it acknowledges what was not sent.
+   * Handles an acknowledgement, and returns false unless it is for the oldest piece in flight on the lane. `atMs` is
+   * its send time by the other end's clock.
    */
   acknowledge(lane: L, number: number, atMs: number, nowMs: number): boolean {
     const flight = lane.flights.shift()
@@ -154,7 +159,8 @@ export class LaneSender<L extends Lane> {
   }
 
   /**
-   * Sends again what was in flight on a lane that closed and was removed. False when a whole frame was, which is lost.
+   * Queues again the pieces that were in flight on a lane that closed and was removed. Returns false if a whole frame
+   * was among them, because that cannot be sent again.
    */
   recover(lane: L): boolean {
     const lost = lane.flights.filter(({ isAcknowledged }) => !isAcknowledged)
@@ -175,7 +181,7 @@ export class LaneSender<L extends Lane> {
     return packed
   }
 
-  /** The piece that the receiver may be waiting for. */
+  /** Returns the oldest unacknowledged piece, for which the receiver may be waiting. */
   #oldest(): Flight | undefined {
     let oldest: Flight | undefined
     for (const { flights } of this.#lanes)
@@ -185,7 +191,7 @@ export class LaneSender<L extends Lane> {
     return oldest
   }
 
-  /** Later pieces were acknowledged, more of them than all lanes have in flight. */
+  /** Whether a piece is late: the acknowledgements have passed it by more pieces than all lanes can have in flight. */
   #isOvertaken(flight: Flight | undefined, lanes: number): flight is Flight {
     if (flight === undefined || flight.isRepeated || isBefore(this.#newest, flight.number)) return false
     return ahead(this.#newest, flight.number) > LANE_PIECES * lanes
@@ -194,7 +200,7 @@ export class LaneSender<L extends Lane> {
 
 const EMPTY = new Uint8Array(0)
 
-/** The lane with the least in flight, if it may have more. */
+/** Returns the lane with the fewest pieces in flight, if that lane may take another piece. */
 function freest<L extends Lane>(lanes: readonly L[]): L | undefined {
   let best: L | undefined
   let least = lanes.length === 1 ? Infinity : LANE_PIECES

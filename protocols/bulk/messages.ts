@@ -1,6 +1,7 @@
 /**
- * The key for one socket of bulk bytes. It is requested over libp2p, which has proved the identity of both peers, so in
- * the handshake the key proves to each end who the other one is: docs/internals/decisions/0012-bulk-sockets.md.
+ * Messages that exchange the key for one socket of bulk data. The key is requested over libp2p, which has proved the
+ * identity of both peers, so in the handshake the key proves to each end who the other one is:
+ * docs/internals/decisions/0012-bulk-sockets.md.
  */
 import { codec } from '../codec.ts'
 import { boolean, bytes, integer, list, matching, type Of, optional, record, text } from '../shape.ts'
@@ -11,7 +12,7 @@ export const IDENTITY_BYTES = 16
 export const KEY_BYTES = 32
 const IDENTITY = /^[0-9a-f]{32}$/
 const PROTOCOL_LENGTH_MAX = 128
-/** A peer listens on a few addresses, mostly all on one port. */
+/** The most ports in an answer. A peer listens on a few addresses, mostly all on one port. */
 export const PORTS_MAX = 4
 const FRAME_MAX = 1024
 
@@ -29,12 +30,12 @@ const answer = record({
    * BULK_TICKET_MS.
    */
   identity: matching(IDENTITY, '32 hex digits'),
-  /** The external pre-shared key of that handshake (RFC 8446, 2.2). */
+  /** The external pre-shared key of the socket's TLS handshake (RFC 8446, 2.2). */
   key: bytes(KEY_BYTES, KEY_BYTES),
-  /** The channel may get further sockets. Only for peers that support them. */
+  /** Whether the channel may get further sockets. It is set only for a requester that supports them. */
   lanes: optional(boolean),
 })
-/** To the peer that opened a channel with lanes: open one more. */
+/** Asks the peer that opened a channel with lanes to open one more lane. */
 const invitation = record({
   /** The `identity` of the channel's first socket. */
   channel: matching(IDENTITY, '32 hex digits'),

@@ -1,6 +1,7 @@
 /**
- * Frames of one channel over several sockets, its lanes (docs/internals/decisions/0012-bulk-sockets.md). They are split into
- * numbered pieces, which are sent over any lane and put in order at the other end. On its lane a piece is a frame:
+ * Carries the frames of one channel over several sockets, its lanes (docs/internals/decisions/0012-bulk-sockets.md).
+ * Frames are split into numbered pieces, which are sent over any lane and put in order at the other end. On its lane a
+ * piece is a frame:
  *
  *   kind, 1 byte │ number, 4 bytes, wraps at 2^32 │ bytes
  *
@@ -21,14 +22,14 @@ const KINDS = ['more', 'last', 'end', 'ack'] as const
 export type Kind = (typeof KINDS)[number]
 
 const HEADER_BYTES = 5
-/** Enough for nine years. */
+/** The size of an acknowledgement's timestamp in µs, which is enough for nine years. */
 const TIME_BYTES = 6
 /** With its headers a piece fills one TLS record. */
 export const PIECE_BYTES = 16 * 1024 - 4 - HEADER_BYTES
 
 export type Piece = { readonly kind: Kind; readonly number: number; readonly bytes: Uint8Array }
 
-/** The header of a piece, and the first of its bytes. */
+/** Returns the header of a piece, followed by `first`, the beginning of the piece's data. */
 export function packPiece(kind: Kind, number: number, first: Uint8Array = EMPTY): Uint8Array {
   const packed = Buffer.allocUnsafe(HEADER_BYTES + first.length)
   packed.writeUInt8(KINDS.indexOf(kind), 0)
@@ -37,7 +38,7 @@ export function packPiece(kind: Kind, number: number, first: Uint8Array = EMPTY)
   return packed
 }
 
-/** Its bytes are a view into `frame`. Undefined when the frame is not a piece. */
+/** Parses a piece, whose bytes are a view into `frame`. Returns undefined if the frame is not a piece. */
 export function readPiece(frame: Uint8Array): Piece | undefined {
   const kind = KINDS[frame[0] ?? KINDS.length]
   if (kind === undefined || frame.length < HEADER_BYTES) return undefined
@@ -51,7 +52,7 @@ export function packAck(number: number, nowMs: number): Uint8Array {
   return packPiece('ack', number, time)
 }
 
-/** The send time of an acknowledgement in ms; undefined when it has none. */
+/** Returns the send time of an acknowledgement in ms, or undefined if it has none. */
 export function ackTimeMs({ bytes }: Piece): number | undefined {
   if (bytes.length !== TIME_BYTES) return undefined
   return Buffer.from(bytes.buffer, bytes.byteOffset).readUIntBE(0, TIME_BYTES) / 1_000
@@ -60,7 +61,7 @@ export function ackTimeMs({ bytes }: Piece): number | undefined {
 const EMPTY = new Uint8Array(0)
 
 export const after = (number: number, count = 1): number => (number + count) >>> 0
-/** How far a number is ahead of another. */
+/** Returns how far one piece number is ahead of another, modulo 2^32. */
 export const ahead = (number: number, of: number): number => (number - of) >>> 0
 
 export const isBefore = (number: number, other: number): boolean => ahead(number, other) >= 2 ** 31
@@ -68,7 +69,7 @@ export const isBefore = (number: number, other: number): boolean => ahead(number
 /** Puts pieces in order, and makes frames of them. */
 export class Reassembly {
   readonly #on: { frame(frame: Uint8Array): void; end(): void }
-  /** Ahead of their turn, by number. */
+  /** The pieces that arrived out of order, by number. */
   readonly #early = new Map<number, Piece>()
   #next: number
   #parts: Uint8Array[] = []
@@ -78,14 +79,14 @@ export class Reassembly {
     this.#next = next
   }
 
-  /** Of frames that are not complete yet, or ahead of their turn. */
+  /** The bytes that are buffered in incomplete frames and in pieces that arrived out of order. */
   get arrivingBytes(): number {
     let bytes = this.#parts.length * PIECE_BYTES
     for (const piece of this.#early.values()) bytes += piece.bytes.length
     return bytes
   }
 
-  /** False when the sender breaks the protocol; the channel is then of no more use. */
+  /** Adds a received piece. Returns false if the sender breaks the protocol, after which the channel is unusable. */
   add(piece: Piece): boolean {
     if (piece.number === this.#next) {
       for (let now: Piece | undefined = piece; now !== undefined; now = this.#early.get(this.#next)) {

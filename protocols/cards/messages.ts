@@ -1,6 +1,7 @@
 /**
- * Where the addresses of networks are. Each host announces the cards of its VMs when they change. A peer that has learned something
- * compares checksums with its neighbours once, which repairs what gossip has lost.
+ * Messages that tell which host has each address of a network. Each host announces the NICs of its VMs when they
+ * change. A peer that has learned something new compares checksums with its neighbours once, which repairs what gossip
+ * has lost.
  */
 import { codec } from '../codec.ts'
 import { epoch } from '../epoch.ts'
@@ -12,9 +13,9 @@ import { boolean, bytes, integer, list, matching, number, type Of, optional, rec
 export const PROTOCOL = '/godwit/cards/1'
 export const cardsTopic = (mesh: string): string => `/godwit/${mesh}/cards/1`
 
-/** 1.3 kB of checksums. */
+/** The most buckets in one request, which makes 1.3 kB of checksums. */
 export const BUCKETS_MAX = 256
-/** An answer ends with the page that reaches this: two seconds at 0.5 Mbit/s. */
+/** An answer ends with the page that brings it to this size, which takes two seconds at 0.5 Mbit/s. */
 export const ANSWER_BYTES = 128 * 1024
 export const VERSION_MAX = 2 ** 52
 
@@ -30,17 +31,20 @@ const claim = record({
   tags: list(name, TAGS_MAX),
   services: list(name, TAGS_MAX),
   running: boolean,
-  /** It runs, and passes the checks that it has. */
+  /** Whether the VM runs and passes its health checks, if it has any. */
   healthy: boolean,
-  /** The destination of its move. */
+  /** The destination host of the VM's move. */
   to: optional(peerId),
-  /** The VM has gone there, and this host forwards its packets. */
+  /** Whether the VM has left for the host `to`, so that the announcing host forwards its packets. */
   hasLeft: optional(boolean),
 })
-/** A card, as its host announces it. */
+/** A NIC, as its host announces it. */
 export type Claim = Of<typeof claim>
 
-/** Those cards of a host whose VMs hash to `number`. It replaces the page with a lower version. `site` is a name. */
+/**
+ * A page lists the NICs of those VMs of a host that hash to `number`. It replaces the same page with a lower version.
+ * `site` is the site's name.
+ */
 const pageShape = record({
   host: peerId,
   number: integer(0, CARD_PAGES - 1),
@@ -53,14 +57,17 @@ export const cardsPage = codec('cards page', pageShape)
 
 const pageKey = text(80, 0)
 
-/** `checksums`: of the asker's versions, in as many buckets as it likes. `isReturn`: the receiver does not ask in turn. */
+/**
+ * Asks for the pages that differ. `checksums` covers the requester's page versions, in as many buckets as the requester
+ * chooses. With `isReturn` the receiver does not ask back.
+ */
 export const cardsAsk = codec(
   'cards ask',
   record({ checksums: list(integer(0, 2 ** 32 - 1), BUCKETS_MAX), after: pageKey, isReturn: boolean }),
   2_048,
 )
 
-/** The pages in the buckets that differ. `next`: the `after` that gets the rest. */
+/** The pages in the buckets that differ. If there are more pages, `next` is the value of `after` that requests them. */
 export const cardsAnswer = codec(
   'cards answer',
   record({ pages: list(bytes(MESSAGE_BYTES_MAX), ANSWER_BYTES), next: optional(pageKey) }),

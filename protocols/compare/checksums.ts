@@ -1,13 +1,16 @@
-/** The checksums of messages.ts. They are part of the wire format. */
+/** Computes the checksums that the anti-entropy messages carry (messages.ts). They are part of the wire format. */
 import { type Claim, RANK } from '../membership/claim.ts'
 import { claimAt, type Members } from '../membership/members.ts'
 import { hashOf, weightOf } from '../rendezvous.ts'
 import { BUCKETS } from './messages.ts'
 
-/** `key`: the hash of a peer or a site. */
+/** One versioned item of a checksum. `key` is the hash of a peer's or a site's id. */
 type Entry<T> = { readonly key: number; readonly version: number; readonly value: T }
 
-/** Suspicions pass, and each peer decides by its own clock when a member is lost, so neither makes a difference. */
+/**
+ * Returns the checksum entries of the members. Suspect counts as alive, because suspicions are brief. Lost counts as
+ * unreachable, because each peer decides by its own clock when a member is lost.
+ */
 export const memberEntries = (members: Members): Entry<Claim>[] =>
   Array.from(members.roster.byHash, ([key, slot]) => {
     const value = claimAt(members, slot)
@@ -24,7 +27,7 @@ export function checksumsOf(entries: readonly Entry<unknown>[]): number[] {
   return [...sums]
 }
 
-/** The values in the buckets for which another peer has other checksums. */
+/** Returns the values in the buckets whose checksums differ from another peer's. */
 export function differing<T>(entries: readonly Entry<T>[], others: readonly number[]): T[] {
   const own = checksumsOf(entries)
   return entries.filter(({ key }) => own[bucketOf(key)] !== others[bucketOf(key)]).map(({ value }) => value)

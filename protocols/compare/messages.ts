@@ -10,7 +10,7 @@ import { boolean, bytes, dictionary, integer, list, record } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/compare/1'
 
-/** One difference among 400 sites costs an answer of 25 entries. */
+/** The number of checksum buckets. One difference among 400 sites then costs an answer of 25 entries. */
 export const BUCKETS = 16
 
 const checksum = integer(0, 2 ** 32 - 1)
@@ -18,10 +18,13 @@ const checksum = integer(0, 2 ** 32 - 1)
 export const compareAsk = codec(
   'compare ask',
   record({
-    /** By bucket: of the state and incarnation of each member, and of the version of each site's digest. */
+    /**
+     * One checksum for each bucket. `members` covers the state and incarnation of each member, and `digests` the
+     * version of each site's digest.
+     */
     members: list(checksum, BUCKETS),
     digests: list(checksum, BUCKETS),
-    /** It follows a question of the receiver, which does not ask again. */
+    /** Whether this request follows a request of the receiver, which then does not ask back. */
     isReturn: boolean,
   }),
   256,
@@ -30,9 +33,9 @@ export const compareAsk = codec(
 export const compareAnswer = codec(
   'compare answer',
   record({
-    /** As in the gossip of membership. */
+    /** The states of members, packed as in membership gossip. */
     members: bytes(PEERS_MAX * PACKED_BYTES),
-    /** The versions, by site. The asker fetches the digests of which it has another one. */
+    /** The version of each site's digest. The requester fetches the digests of which it has a different version. */
     digests: dictionary(checksum, SITES_MAX, siteId),
   }),
 )

@@ -10,7 +10,8 @@
  * a request names the position, an answer counts only while that is still the position, and there is no request during
  * a delivery. The host reports its position, so a full disk stops the requests by itself.
  *
- * It never acknowledges anything to the group, and no commit waits for it.
+ * The *host* is the code that runs this state machine and stores the entries. A peer that *rests* is in backoff. A
+ * follower never acknowledges anything to the group, and no commit waits for it.
  */
 import { crc32 } from 'node:zlib'
 import type { PeerId } from '../ids.ts'
@@ -38,7 +39,7 @@ export type Follower = {
   readonly self: PeerId
   readonly cluster: string
   readonly group: string
-  /** What the host has applied and made durable. */
+  /** The log position that the host has applied and made durable. */
   position: Position
   wanted: boolean
   candidates: readonly Candidate[]
@@ -48,26 +49,26 @@ export type Follower = {
   asked:
     | { readonly serial: number; readonly to: PeerId; readonly ask: Ask; readonly atMs: number }
     | undefined
-  /** Handed to the host, which has not confirmed it yet. */
+  /** The position at the end of a delivery that the host has not confirmed yet. */
   delivering: Position | undefined
   incoming: Incoming | undefined
   /** The source's last report, and when it came. */
   news: { readonly standing: Standing; readonly atMs: number } | undefined
   /** When the host's state was last known to be current. */
   freshMs: number
-  /** The newest position that any peer reported. Forgotten after a while, because it may be false. */
+  /** The newest position that any peer reported. It is forgotten after a while, because it may be false. */
   heard: { readonly position: Position; readonly untilMs: number } | undefined
-  /** Since when the source is behind that position. */
+  /** The time since which the source has been behind the position in `heard`. */
   behindMs: number
   lookMs: number
   serial: number
 }
 
 export type Event =
-  /** Whether to follow at all. */
+  /** Turns following on or off. */
   | { readonly kind: 'wanted'; readonly wanted: boolean }
   | { readonly kind: 'candidates'; readonly candidates: readonly Candidate[] }
-  /** The host has everything up to here, from a delivery or from a leader. */
+  /** The host has the log up to this position, from a delivery or from a leader. */
   | { readonly kind: 'position'; readonly position: Position }
   /** The delivered data cannot be read, which is the source's fault. */
   | { readonly kind: 'refused'; readonly why: string }
@@ -88,9 +89,9 @@ export type Effect =
       readonly ask: Ask
       readonly timeoutMs: number
     }
-  /** Entries that follow the position. */
+  /** Delivers the entries that follow the host's position. */
   | { readonly kind: 'entries'; readonly entries: readonly Entry[] }
-  /** Replaces everything that the host has. */
+  /** Delivers a snapshot, which replaces the host's whole state. */
   | { readonly kind: 'snapshot'; readonly generation: number; readonly snapshot: Snapshot }
   | { readonly kind: 'blame'; readonly peer: PeerId; readonly why: string }
 
@@ -125,16 +126,16 @@ export function step(f: Follower, event: Event, nowMs: number): Effect[] {
   return out
 }
 
-/** When time alone will change something; Infinity for never. */
+/** Returns the time at which the follower needs its next `tick`, or Infinity if it needs none. */
 export function dueMs(f: Follower): number {
   if (!f.wanted || f.asked !== undefined || f.delivering !== undefined) return Infinity
   return f.candidates.reduce((due, { peer }) => Math.min(due, f.resting.get(peer)?.untilMs ?? due), Infinity)
 }
 
-/** How long ago the host's state was known to be current; Infinity for never. */
+/** Returns how long ago the host's state was last known to be current, or Infinity if it never was. */
 export const ageMs = (f: Follower, nowMs: number): number => Math.max(0, nowMs - f.freshMs)
 
-/** The peers that the host's data came through. */
+/** Returns the peers that the host's data came through. */
 export const pathOf = ({ source, news }: Follower): PeerId[] =>
   source === '' ? [] : [source, ...(news?.standing.path ?? [])]
 
@@ -173,7 +174,10 @@ function handle(f: Follower, event: Event, nowMs: number, out: Effect[]): void {
 
 type Asked = NonNullable<Follower['asked']>
 
-/** A request that is held for long shows that the host is current, as long as its source is alive and the best one. */
+/**
+ * Counts a pending quiet long poll as proof that the host is current. Abandons the request if its source is not alive
+ * or a better source exists.
+ */
 function checkHeld(f: Follower, { to }: Asked, nowMs: number): void {
   if (!f.wanted || !isQuiet(f, to)) f.asked = undefined
   else if (nowMs >= f.lookMs && better(f, nowMs) !== undefined) f.asked = undefined
@@ -183,7 +187,10 @@ function checkHeld(f: Follower, { to }: Asked, nowMs: number): void {
 const isQuiet = (f: Follower, source: PeerId): boolean =>
   f.candidates.some(({ peer, quiet }) => peer === source && quiet === true)
 
-/** Undefined for an outdated answer. */
+/**
+ * Removes and returns the pending request with this serial number. Returns undefined if the answer is for an outdated
+ * request.
+ */
 function takeRequest(f: Follower, serial: number): Asked | undefined {
   const { asked } = f
   if (asked?.serial !== serial) return undefined
@@ -198,7 +205,7 @@ function handlePosition(f: Follower, position: Position): void {
   freshen(f)
 }
 
-/** A host that has everything that its source had is as fresh as the source was. */
+/** Advances `freshMs`. A host that has caught up with its source is as current as the source was. */
 function freshen(f: Follower): void {
   if (f.news === undefined || compare(f.position, f.news.standing) < 0) return
   f.freshMs = Math.max(f.freshMs, f.news.atMs - f.news.standing.ageMs)
@@ -209,11 +216,11 @@ function handleAnswer(f: Follower, asked: Asked, answer: Answer, nowMs: number, 
   noteReported(f, answer, nowMs)
   if (ask.quiet === true) f.freshMs = Math.min(f.freshMs, nowMs - answer.ageMs)
   if (answer.kind === 'nothing' || answer.path.includes(f.self)) return giveUp(f, to, nowMs)
-  // A leader was faster than this answer: the next request names the new position.
+  // The answer is dropped if a leader has advanced the position meanwhile. The next request names the new position.
   if (!f.wanted || compare(ask, f.position) !== 0) return
   const wrong = answer.kind === 'entries' ? wrongEntries(ask, answer) : takePart(f, answer)
   if (wrong !== undefined) return blame(f, to, wrong, nowMs, out)
-  // A source that does not hold requests would be asked at the speed of the network.
+  // A source that does not hold requests gets a backoff, or it would be polled at the speed of the network.
   const empty = answer.kind === 'entries' && answer.entries.length === 0
   if (empty && nowMs - atMs < ask.waitMs / 2) return giveUp(f, to, nowMs)
 
@@ -245,7 +252,7 @@ function deliverEntries(f: Follower, ask: Ask, { entries }: AnswerOf<'entries'>,
   })
 }
 
-/** @returns What is wrong with the part. */
+/** Adds a part to the incoming snapshot. Returns what is wrong with the part, if anything. */
 function takePart(f: Follower, part: AnswerOf<'part'>): string | undefined {
   const { generation, snapshot, offset, total, data } = part
   if (compare({ generation, index: snapshot.index }, f.position) <= 0) return 'a snapshot that is not newer'
@@ -290,7 +297,10 @@ function noteReported(f: Follower, { generation, index }: Position, nowMs: numbe
   f.heard = { position: { generation, index }, untilMs: nowMs + 3 * FOLLOW_BEHIND_MS }
 }
 
-/** A source that is behind another peer's position is kept for a while, because it may be about to catch up. */
+/**
+ * Leaves a source that stays behind the position of another peer. The source first gets FOLLOW_BEHIND_MS, because it
+ * may be about to catch up.
+ */
 function leaveWhenBehind(f: Follower, nowMs: number): void {
   const { heard, news, source } = f
   const isBehind = heard !== undefined && news !== undefined && compare(news.standing, heard.position) < 0
@@ -337,7 +347,7 @@ function askNext(f: Follower, nowMs: number, out: Effect[]): void {
   out.push({ kind: 'ask', to, serial: f.serial, ask, timeoutMs: holdMs + REQUEST_MS })
 }
 
-/** The present source; now and then a better candidate is tried first. */
+/** Returns the peer to ask next. That is usually the current source, but a better candidate is tried periodically. */
 function next(f: Follower, nowMs: number): PeerId | undefined {
   const source = f.candidates.find(({ peer }) => peer === f.source)
   if (source === undefined)

@@ -42,28 +42,31 @@ const leader: Shape<string> = (value, at) => (value === '' ? '' : peerId(value, 
 const askShape = record({
   cluster: text(64),
   group: text(96),
-  /** The newest entry that the follower has; index 0 if it has none. */
+  /** The position of the follower's newest entry. `index` is 0 if the follower has no entry. */
   generation: counter,
   index: counter,
-  /** The snapshot of which it has the first `offset` bytes; a source with the same snapshot continues there. */
+  /** The snapshot of which the follower has the first `offset` bytes. A source with the same snapshot continues there. */
   snapshot: optional(
     record({ generation: counter, index: counter, checksum, offset: integer(0, SNAPSHOT_BYTES_MAX) }),
   ),
   waitMs: integer(0, FOLLOW_HOLD_MS),
-  /** Hold it for FOLLOW_QUIET_MS instead, as long as the source hears the group: the follower takes silence to mean that it is current. */
+  /**
+   * Asks the source to hold the request for FOLLOW_QUIET_MS instead of `waitMs`, as long as the source is in contact
+   * with the group. The follower takes silence to mean that it is current.
+   */
   quiet: optional(boolean),
 })
 export type Ask = Of<typeof askShape>
 export const followAsk = codec('follow ask', askShape)
 
-/** The answering peer's own standing. */
+/** How current the answering peer's own log is. */
 const standing = {
-  /** The newest entry that it has. */
+  /** The position of the answering peer's newest entry. */
   generation: counter,
   index: counter,
   term: counter,
   leader,
-  /** How long ago its data was known to be current, by a member that heard the leader. */
+  /** How long ago the answering peer's data was known to be current, according to a member that heard the leader. */
   ageMs: counter,
   /** The peers that the data came through, the nearest first; empty for a member. */
   path: list(peerId, FOLLOW_HOPS_MAX),
@@ -73,8 +76,8 @@ export type Standing = Of<typeof standingShape>
 
 const answerShape = tagged({
   /**
-   * Committed entries; the first one follows the entry in the request. None: the follower has everything, and the wait
-   * is over.
+   * The committed entries that follow the position in the request. An empty list means that the follower is current and
+   * the wait has timed out.
    */
   entries: record({ ...standing, entries: list(entry, APPEND_ENTRIES_MAX) }),
   /**
@@ -89,9 +92,9 @@ const answerShape = tagged({
     data: bytes(SNAPSHOT_PART_BYTES),
   }),
   /**
-   * Ask another peer. `behind`: the follower has more; `adrift`: nothing newer here, and no contact with the group;
-   * `loop`: the data here came through the follower; `busy`: too many requests, or a reason of a later version;
-   * `stranger`: another mesh or group.
+   * The follower should ask another peer. `behind`: the follower has more than this peer. `adrift`: this peer has
+   * nothing newer, and no contact with the group. `loop`: this peer's data came through the follower. `busy`: there are
+   * too many requests, or the reason is from a later version. `stranger`: the request is for another mesh or group.
    */
   nothing: record({ ...standing, why: known('busy', 'behind', 'adrift', 'loop', 'stranger') }),
 })

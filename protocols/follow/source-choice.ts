@@ -9,21 +9,24 @@ import { backoffMs } from '../tasks.ts'
 
 export type Candidate = {
   readonly peer: PeerId
-  /** In the follower's own site. */
+  /** Whether the peer is in the follower's own site. */
   readonly near: boolean
-  /** A voter or learner of the group. */
+  /** Whether the peer is a voter or learner of the group. */
   readonly member: boolean
   readonly connected: boolean
-  /** It is at another site of a quiet mesh, and membership holds it to be alive: it may hold a request for long. */
+  /**
+   * Whether the peer may hold a request for a long time: it is at another site of a quiet mesh, and SWIM considers it
+   * alive.
+   */
   readonly quiet?: boolean
-  /** Undefined until it is measured. */
+  /** The round-trip time to the peer, or undefined until it is measured. */
   readonly rttMs: number | undefined
 }
 
-/** Peers that had nothing to give, and how long they are not asked again. */
+/** The backoff of each peer that failed to deliver the log. */
 export type Resting = Map<PeerId, { readonly untilMs: number; readonly rests: number }>
 
-/** The best candidate first. */
+/** Sorts the candidates, the best first. */
 export function ranked(self: PeerId, candidates: readonly Candidate[]): Candidate[] {
   return candidates
     .filter(({ peer }) => peer !== self)
@@ -33,8 +36,9 @@ export function ranked(self: PeerId, candidates: readonly Candidate[]): Candidat
 }
 
 /**
- * Connected peers come before others. Then the order is: a member in the own site, a neighbour with a lower id, a
- * member elsewhere, another neighbour, any other peer.
+ * Returns the rank of a candidate, where lower is better. Connected peers come first. Then the order is: a member in
+ * the follower's site, a peer of that site with a lower id, a member elsewhere, another peer of that site, any other
+ * peer.
  */
 export function rankOf(self: PeerId, { peer, near, member, connected }: Candidate): number {
   const far = connected ? 0 : 5
@@ -44,12 +48,15 @@ export function rankOf(self: PeerId, { peer, near, member, connected }: Candidat
   return near ? far + 3 : far + 4
 }
 
-/** Among neighbours the lowest id, so that all of them use the same one; otherwise the shortest round trip. */
+/**
+ * Orders candidates of equal rank by round-trip time. Non-members of the follower's site are ordered by id instead, so
+ * that the whole site uses the same source.
+ */
 const order = (a: Candidate, b: Candidate): number =>
   (a.near && b.near && !a.member && !b.member ? 0 : (a.rttMs ?? Infinity) - (b.rttMs ?? Infinity) || 0) ||
   (a.peer < b.peer ? -1 : 1)
 
-/** The time doubles as long as the peer has nothing to give. */
+/** Starts a backoff for a peer. The backoff doubles each time that the peer fails to deliver. */
 export function rest(resting: Resting, peer: PeerId, nowMs: number, maxMs = FOLLOW_AGAIN_MS_MAX): void {
   const rests = resting.get(peer)?.rests ?? 0
   resting.set(peer, {

@@ -49,23 +49,23 @@ export type Source = {
   readonly cluster: string
   readonly group: string
   readonly partBytes: number
-  /** By token, the longest waiting request first. */
+  /** The held requests by token, the longest waiting first. */
   readonly waiting: Map<number, Waiting>
-  /** Answers in flight: until the same peer asks again. */
+  /** The answer in flight to each follower. It counts as in flight until that follower asks again, or `untilMs` passes. */
   readonly flight: Map<PeerId, { readonly bytes: number; readonly untilMs: number }>
   /** Snapshots of which a follower has some parts. */
   offered: Offered[]
 }
 
 export type Event =
-  /** `token` identifies the answer. */
+  /** A follower's request has arrived. Its answer carries the same `token`. */
   | { readonly kind: 'ask'; readonly token: number; readonly from: PeerId; readonly ask: Ask }
   /** Entries were applied, this peer's own standing has changed, or time has passed. */
   | { readonly kind: 'look' }
 
 export type Effect = { readonly kind: 'answer'; readonly token: number; readonly answer: Answer }
 
-/** `partBytes`: SNAPSHOT_PART_BYTES; less in simulations, which want many parts. */
+/** `partBytes` is the size of a snapshot's parts. Simulations lower it to get many parts. */
 export function newSource(cluster: string, group: string, partBytes = SNAPSHOT_PART_BYTES): Source {
   return { cluster, group, partBytes, waiting: new Map(), flight: new Map(), offered: [] }
 }
@@ -75,9 +75,10 @@ export function step(source: Source, event: Event, view: View, nowMs: number): E
   const out: Effect[] = []
   if (event.kind === 'ask') take(source, event, view, nowMs, out)
   forget(source, nowMs)
-  // The longest waiting request is answered first. When the bound is reached, only answers without data are sent.
+  // The longest waiting request is answered first. When the limit of bytes in flight is reached, only answers without
+  // data are sent.
   for (const [token, waiting] of source.waiting) {
-    // Silence must not tell a follower that it is current when it may not be.
+    // A quiet follower takes silence to mean that it is current. If it may not be, its request gets the normal timeout.
     if (waiting.ask.quiet === true && !isCurrent(waiting.ask, view))
       waiting.untilMs = waiting.atMs + waiting.ask.waitMs
     const answer = answerTo(source, waiting, view, nowMs)
@@ -90,7 +91,7 @@ export function step(source: Source, event: Event, view: View, nowMs: number): E
   return out
 }
 
-/** When time alone will change something; Infinity for never. */
+/** Returns the time of the source's next timeout, or Infinity if there is none. */
 export function dueMs({ waiting, flight, offered }: Source): number {
   const flights = waiting.size > 0 ? flight.values() : []
   const times = [...waiting.values(), ...flights, ...offered].map(({ untilMs }) => untilMs)
@@ -125,7 +126,7 @@ function forget(source: Source, nowMs: number): void {
   source.offered = source.offered.filter(({ untilMs }) => untilMs > nowMs).slice(-FOLLOW_SNAPSHOTS_KEPT - 1)
 }
 
-/** Undefined while the request is held. */
+/** Returns the answer to a request, or undefined while the request is held. */
 function answerTo(source: Source, waiting: Waiting, view: View, nowMs: number): Answer | undefined {
   const { from, ask, untilMs } = waiting
   const { generation, log, standing } = view
@@ -146,7 +147,10 @@ function answerTo(source: Source, waiting: Waiting, view: View, nowMs: number): 
 const isCurrent = (ask: Ask, { generation, log, standing }: View): boolean =>
   ask.generation === generation && ask.index === log.applied && standing.ageMs <= FOLLOW_HOLD_MS
 
-/** Whether this peer's own data is too old, or came through too many peers, to keep followers that have all of it. */
+/**
+ * Whether this peer's own data is too old, or came through too many peers, for followers that have caught up to stay
+ * with this peer.
+ */
 const isAdrift = ({ ageMs, path }: View['standing']): boolean =>
   ageMs > FOLLOW_ADRIFT_MS || path.length >= FOLLOW_HOPS_MAX
 
@@ -156,7 +160,7 @@ function hasRoom({ flight }: Source): boolean {
   return bytes < FOLLOW_IN_FLIGHT_BYTES_MAX
 }
 
-/** Applied entries after `index`; at least one if there is any. */
+/** Returns one page of the applied entries after `index`, with at least one entry if there is any. */
 function page({ base, entries, applied }: View['log'], index: number): AnswerOf<'entries'>['entries'] {
   const start = index - base.index
   let end = start
@@ -166,12 +170,12 @@ function page({ base, entries, applied }: View['log'], index: number): AnswerOf<
   return entries.slice(start, end).map(({ term, kind, data }) => ({ term, kind, data }))
 }
 
-/** As in protocols/raft/log.ts. */
+/** Returns the size of an entry with its overhead, as protocols/raft/log.ts counts it. */
 const costOf = ({ data }: Pick<Entry, 'data'>): number => data.length + 64
 
 /**
- * The requested part, if this peer has that snapshot and the log continues after it; else the first part of the newest
- * snapshot.
+ * Returns the requested part of a snapshot, if this peer has that snapshot and the log continues after it. Otherwise
+ * returns the first part of the newest snapshot.
  */
 function part(source: Source, { snapshot: asked }: Ask, view: View, nowMs: number): Answer {
   const same = source.offered.find((each) => isOf(each, asked) && each.snapshot.index >= view.log.base.index)
@@ -190,7 +194,10 @@ function part(source: Source, { snapshot: asked }: Ask, view: View, nowMs: numbe
   }
 }
 
-/** The generation counts as well: two generations may have the same snapshot, and continue differently. */
+/**
+ * Whether a request names this snapshot. The generation must match too, because two generations may have the same
+ * snapshot and continue differently.
+ */
 const isOf = ({ generation, snapshot, checksum }: Offered, asked: Ask['snapshot']): boolean =>
   generation === asked?.generation && snapshot.index === asked.index && checksum === asked.checksum
 
@@ -206,7 +213,7 @@ const ownStanding = ({ generation, log, standing }: View): Standing => ({
   generation,
   index: log.applied,
   ...standing,
-  // No follower is kept beyond that length: see `isAdrift`.
+  // The path can be truncated, because a peer with so long a path sends its followers elsewhere (`isAdrift`).
   path: standing.path.slice(0, FOLLOW_HOPS_MAX),
 })
 
