@@ -1,4 +1,7 @@
-/** The entry point of godwit-upgrade.service, which runs the updater (node/cluster/peers/updater.ts) from the proven release. */
+/**
+ * The entry point of godwit-upgrade.service, which runs the updater (node/cluster/peers/updater.ts) from the last
+ * release that is known to work.
+ */
 import { readFileSync } from 'node:fs'
 import { describeFailure } from '../../protocols/errors.ts'
 import { exit } from '../../protocols/exit.ts'
@@ -14,7 +17,8 @@ import { CLOCK } from './waits/clock.ts'
 /** A drain takes up to a minute. Other requests time out sooner, to detect a peer that hangs. */
 const TIMEOUTS: Readonly<Record<string, string>> = { 'peer.drain': '75s', 'vm.move': '75s' }
 
-// The fleet's configuration may be the cause of a failure, or have keys that only the new release knows.
+// The fleet's configuration is not read, because it may be the cause of a failure, or have keys that only the new
+// release knows.
 const { config } = must(await readConfig({}, process.env, thisMachine(), { withFleetFile: false }))
 const { dataDir, socket } = config
 const host = packageUpgrades(config)

@@ -1,4 +1,7 @@
-/** `network join`. The private key is made here, and goes nowhere but to the standard output. */
+/**
+ * `network join`: prints a WireGuard configuration for a laptop. The private key is generated here, and is written only
+ * to standard output.
+ */
 import { randomBytes } from 'node:crypto'
 import { isIPv6 } from 'node:net'
 import { publicKeyOf } from '../vm/envelope.ts'

@@ -9,9 +9,9 @@ import { runCli } from '../program.ts'
 import type { Session } from '../session.ts'
 import { type Order, type Report, wordsOf } from './page/actions.ts'
 
-/** The end of a question (../input/confirmation.ts). */
+/** The suffix by which a question is recognised in a command's output (../input/confirmation.ts). */
 const PROMPT = ' [y/N] '
-/** The options of `godwit ui` that count for its commands. */
+/** The options of `godwit ui` that its commands inherit, with the environment variable that passes each on. */
 const INHERITED = {
   socket: 'GODWIT_SOCKET',
   dataDir: 'GODWIT_DATA_DIR',
@@ -33,7 +33,7 @@ function ioOf(session: Session, socket: WebSocket, report: (message: Report) => 
   const closed = new Promise<string>((resolve) => socket.once('close', () => resolve('SIGHUP')))
   const interrupts = new Set<() => void>()
   const interrupt = (): void => interrupts.forEach((run) => run())
-  // The second Ctrl-C cancels a job.
+  // Cancel simulates Ctrl-C twice, because only the second Ctrl-C cancels a job.
   const cancel = (): void => [1, 2].forEach(interrupt)
   let isCancelled = false
   let answer = Promise.withResolvers<string>()
@@ -43,7 +43,7 @@ function ioOf(session: Session, socket: WebSocket, report: (message: Report) => 
     isCancelled = interrupts.size === 0
     cancel()
   })
-  // The first one ends the command, and its job goes on.
+  // A closed socket counts as a single Ctrl-C, which ends the command and lets its job continue.
   void closed.then(interrupt)
   const given = Object.entries(INHERITED).map(([option, name]) => [
     name,
@@ -71,7 +71,7 @@ function ioOf(session: Session, socket: WebSocket, report: (message: Report) => 
     onInterrupt(run) {
       interrupts.add(run)
       if (socket.readyState === socket.CLOSED) queueMicrotask(run)
-      // The button was pressed before the command had its job.
+      // Cancel was pressed before the command had started its job, so it is delivered here.
       else if (isCancelled) queueMicrotask(cancel)
       isCancelled = false
       return () => interrupts.delete(run)

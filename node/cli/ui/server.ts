@@ -1,6 +1,6 @@
 /**
- * `godwit ui`: serves the status page with actions on loopback. It asks the peer as any command does, so roles, signatures and the
- * audit apply, and the peer has no part in it.
+ * `godwit ui`: serves the status page with actions on loopback. It sends the same requests as any command, so roles,
+ * signatures and the audit apply, and the peer needs no code for this page.
  *
  *   /      the page        /lib/…  noVNC and xterm.js
  *   /live  its data        /run    a WebSocket for each command (runs.ts)
@@ -26,16 +26,16 @@ import { openBrowser } from './opener.ts'
 import { runOrder } from './runs.ts'
 import { uiHtml } from './ui-html.ts'
 
-/** Each takes one of the 64 connections of the peer's control socket. */
+/** The most concurrent commands. Each takes one of the 64 connections of the peer's control socket. */
 const RUNS_MAX = 24
-/** Pasted text is the longest that a page sends. */
+/** The size limit of a WebSocket message. The longest message that the page sends is pasted text. */
 const MESSAGE_BYTES_MAX = 1024 ** 2
 
-/** xterm.js writes style elements, and noVNC draws cursors and tiles from data. */
+/** The Content Security Policy. xterm.js writes inline style elements, and noVNC draws cursors and tiles from data URLs. */
 const POLICY = { script: "'self'", style: "'unsafe-inline'", image: 'data: blob:' }
 
 export async function serveUi(session: Session): Promise<number> {
-  // A peer that does not answer is a failure of the command, and not an empty page.
+  // This request makes the command fail if the peer does not answer, instead of serving an empty page.
   await session.get('status')
   const gate = new Gate()
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MESSAGE_BYTES_MAX })

@@ -1,4 +1,7 @@
-/** Waits until a VM has the synchronous copy that its rule asks for, and is armed if its failover is automatic and it can be. */
+/**
+ * Waits until a VM has the synchronous copy that its rule asks for. With automatic failover it also waits until the VM
+ * is armed, if that is possible.
+ */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { adviceFor, describeCopy } from '../../vm/copy-advice.ts'
@@ -16,12 +19,12 @@ export const FAILOVER_FLAG: OptionRow = {
   choices: ['manual', 'automatic'],
 }
 
-/** The first copy has all data of the disks. */
+/** The default timeout. It is long, because the first copy transfers all data of the disks. */
 const COPY_MS = 3_600_000
 const PROGRESS_MS = 15_000
-/** The host looks for a standby every 5 s, and its report takes a moment. */
+/** The time allowed for choosing a standby. The host looks for one every 5 s, and its report takes a moment. */
 const CHOICE_MS = 8_000
-/** For a fault of a standby that was chosen, which the host tries again. */
+/** How long a fault of the chosen standby is tolerated, because the host retries. */
 const FAULT_MS = 30_000
 
 const priceFor = (name: string): string =>
@@ -29,9 +32,9 @@ const priceFor = (name: string): string =>
   `together, or when its host boots alone. \`godwit vm start ${name} --force\` is the way out`
 
 /**
- * Returns at once for a VM whose rule asks for no copy.
+ * Waits until the VM's synchronous copy is in sync or armed. Returns at once if the VM's rule asks for no copy.
  *
- * @param preferred Hosts that were just named as its standby.
+ * @param preferred The hosts that the command has just named as the VM's standby.
  * @throws GodwitError NO_COPY, or TIMEOUT while the copy catches up.
  */
 export async function untilCopied(
@@ -80,7 +83,10 @@ function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: numbe
   return state === 'stopped' ? 'it does not run' : undefined
 }
 
-/** A mark may be from before the change. */
+/**
+ * Returns whether the copy has the wanted state. A report with another failover mode predates the change, and does not
+ * count.
+ */
 function isReached(copy: CopyMark, isAutomatic: boolean, forMs: number): boolean {
   if ((copy.isAutomatic === true) !== isAutomatic) return false
   if (copy.state === 'armed') return isAutomatic

@@ -1,15 +1,15 @@
 /**
- * Polls a job for a command that waits for it, also while a peer is away. Says once what is missing, and gives up with what goes on
- * and how to watch it.
+ * Polls a job for a command that waits for it, even while a peer is unreachable. It reports each outage once. When it
+ * gives up, the error says what continues and how to watch it.
  *
- *   what answers                        the job                                        the command waits
- *   its peer                            is shown                                       until --timeout
- *   the logs: its guest is starting     is shown                                       until --timeout
- *   the logs: it is undecided           goes on when its source is back                AWAY_MS
- *   no peer has it, and its own is away may go on there, if that peer is only cut off  AWAY_MS
- *   no peer has it, and its own is back has ended: an older peer keeps no jobs       FORGOTTEN_MS
- *   nothing, in time                    is unknown                                     until --timeout
- *   not the peer of this command        goes on, or has failed with that peer          AWAY_MS
+ *   situation                                          the job                                  the command waits
+ *   the job's peer answers                             is shown                                 until --timeout
+ *   the logs say that the moved guest is starting      is shown                                 until --timeout
+ *   the logs say that the move is undecided            resumes when its source is back          AWAY_MS
+ *   no peer has the job, and its peer is unreachable   may continue, if that peer is cut off    AWAY_MS
+ *   no peer has the job, and its peer is back          has ended: an older peer keeps no jobs   FORGOTTEN_MS
+ *   requests time out                                  is unknown                               until --timeout
+ *   this command's peer does not answer                continues, or failed with that peer      AWAY_MS
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
@@ -17,23 +17,32 @@ import { JOB_KINDS } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Session } from '../session.ts'
 
-/** The job may run on another peer, over a slow link. */
+/** The timeout of one poll. The job may run on another peer, over a slow link. */
 export const ANSWER_MS = 5_000
-/** A peer restarts within seconds, and most hosts reboot within this. */
+/** How long to wait for an unreachable peer. A peer restarts within seconds, and most hosts reboot within this time. */
 export const AWAY_MS = 90_000
 /** One late answer is usual on a busy link. After this many in a row, the operator is told. */
 const LATE_ANSWERS_MAX = 3
-/** A peer that has restarted reads its logs, connects to the others, and resumes its moves. */
+/**
+ * How long to wait for a job that no peer knows. A restarted peer needs this time to read its logs, connect to other
+ * peers and resume its moves.
+ */
 const FORGOTTEN_MS = 10_000
 
-/** With these the peer of the command does not answer. The last one is that of an operator's machine. */
+/**
+ * Returns whether the failure means that the command's own peer does not answer. A command on an operator's machine
+ * gets PEER_UNREACHABLE for that.
+ */
 export const isPeerAway = ({ code }: Failure): boolean =>
   code === 'DAEMON_UNREACHABLE' || code === 'STOPPING' || code === 'PEER_UNREACHABLE'
 
 export type PollTerms = {
-  /** What is known of the job before the first look. Without it, a job that no peer has is a typing error. */
+  /**
+   * The kind of a job that is known to have started. If this is absent, a job id that no peer knows is treated as a
+   * typo.
+   */
   readonly begun?: Pick<JobView, 'kind'> | undefined
-  /** The move has checks, of which only its source knows the result. */
+  /** Whether the move has checks, whose result only the move's source knows. */
   readonly isChecked?: boolean | undefined
 }
 
@@ -55,7 +64,10 @@ export class JobPoller {
     this.#say = say
   }
 
-  /** Undefined while no peer reports the job. @throws GodwitError when that has lasted too long. */
+  /**
+   * Polls the job once. Returns undefined while no peer reports the job.
+   * @throws GodwitError if the job has been missing for too long.
+   */
   async look(): Promise<JobView | undefined> {
     const seen = await this.#ask()
     const nowMs = this.#session.io.nowMs()
@@ -75,7 +87,7 @@ export class JobPoller {
     return undefined
   }
 
-  /** Undefined if the answer is late. */
+  /** Returns the job or the reason why it is missing, or undefined if the answer is merely late. */
   async #ask(): Promise<JobView | Absence | undefined> {
     let job: JobView
     try {
@@ -101,7 +113,10 @@ export class JobPoller {
     return `${this.#session.program} job watch ${this.#id}`
   }
 
-  /** An absence with a known cause keeps its note and its limit. */
+  /**
+   * Counts a timeout, and reports several in a row as an absence. An absence whose cause is already known keeps its
+   * note and its limit.
+   */
   #late(failure: Failure): Absence | undefined {
     this.#lateAnswers++
     if (this.#lateAnswers < LATE_ANSWERS_MAX || this.#absent !== undefined) return undefined
@@ -171,7 +186,7 @@ export class JobPoller {
     return { note: `${vm} has moved; ${why}. Waiting for it.`, limitMs: AWAY_MS, failure }
   }
 
-  /** The peer of the job, unless it is known to be connected. */
+  /** Returns the name of the job's peer, or undefined if that peer is connected or unknown. */
   async #awayPeer(): Promise<string | undefined> {
     if (!this.#last?.peer) return undefined
     const { peer, site } = this.#last

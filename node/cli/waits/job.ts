@@ -17,18 +17,18 @@ import { Wait } from './wait.ts'
 const SECOND_MS = 2_000
 
 export type FollowTerms = PollTerms & {
-  /** The command has cancelled the job, so that end is not a failure. */
+  /** Whether this command has cancelled the job, so that the state `cancelled` is no failure. */
   readonly isCancelled?: boolean
   /** The job reads or writes the streams of this command, so Ctrl-C cancels it. */
   readonly needsCommand?: boolean
   readonly timeoutMs?: number
-  /** Gets the job each time that it is looked at. */
+  /** Called with the job after each poll. */
   readonly see?: (job: JobView) => void
-  /** Its progress is not drawn. */
+  /** Whether the job's progress is hidden. */
   readonly isSilent?: boolean
-  /** Id of the job of which it is a step. Ctrl-C is for that one. */
+  /** The id of the parent job, if this job is a step of a batch. Ctrl-C then applies to the parent. */
   readonly batch?: string
-  /** Ends the wait as Ctrl-C does, silently. */
+  /** If this returns true, the wait ends as after Ctrl-C, but without a message. */
   readonly isOver?: () => boolean
 }
 
@@ -37,7 +37,10 @@ export type JobEnd = { job: JobView } | { exit: number }
 
 export const exitOf = (end: JobEnd): number => ('exit' in end ? end.exit : 0)
 
-/** @throws Refused if the job fails; GodwitError TIMEOUT while it continues. */
+/**
+ * Shows a job's progress until the job ends.
+ * @throws Refused if the job fails; GodwitError TIMEOUT if it is still running at the timeout.
+ */
 export async function follow(
   session: Session,
   id: string,
@@ -113,7 +116,7 @@ export async function follow(
 const resume = ({ program }: Session, id: string): string =>
   `Job ${id} continues. To follow it: ${program} job watch ${id}. To cancel it: ${program} job cancel ${id}.`
 
-/** Printed when a job is done. */
+/** Returns the text that is printed when a job is done. */
 export function summary(job: JobView): string {
   const { endedAt, kind, result, startedAt, standstillMs, subject } = job
   if (job.recorded === true)
@@ -134,7 +137,7 @@ export function summary(job: JobView): string {
     figure('on the wire', humanBytes(job.wireBytes))
   }
   if (standstillMs !== null) figure('downtime', humanSeconds(standstillMs))
-  // The names that `to` has are for people, the ids for programs.
+  // The ids in `host` and `vm` are for programs. They are hidden if `to` gives the names.
   const ids = result['to'] === undefined ? [] : ['host', 'vm']
   for (const [name, text] of Object.entries(result))
     if (name.endsWith('Bytes'))

@@ -9,10 +9,16 @@ import type { Method } from '../../rpc/operations.ts'
 
 type Timeout = Extract<Failure, { code: 'TIMEOUT' }>
 
-/** A shorter timeout is that of a step before the wait, such as a proposal. Asking again would hide it. */
+/**
+ * Only a timeout of at least this length is retried. A shorter one comes from a step before the wait, such as a Raft
+ * proposal, and a retry would hide that failure.
+ */
 const PEER_WAIT_MS_MIN = 60_000
 
-/** @throws GodwitError as `Session.ask` does. A TIMEOUT names what the peer waited for, and the whole time. */
+/**
+ * Repeats a long request until the command's timeout.
+ * @throws GodwitError as `Session.ask` does. A TIMEOUT names what the peer waited for, and the total time.
+ */
 export async function askUntilTimeout(
   session: Session,
   { method, params, ifSlow }: { method: Method; params: object; ifSlow: string | undefined },

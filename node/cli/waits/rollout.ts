@@ -1,4 +1,4 @@
-/** Waits until a revision is stable, and all sites that can have taken it. */
+/** Waits until a fleet's revision is stable, and every site that is able to apply it has done so. */
 import { RULES } from '../../../protocols/error-rules.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { listed } from '../../base/text.ts'
@@ -8,10 +8,10 @@ import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 
-/** Without --timeout. Each wave may wait for a night. */
+/** The default timeout of a rollout. Each wave may have to wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
 const LOOK_MS = 1_000
-/** Longer than a reboot of the peer's host. */
+/** How long an unresponsive peer is tolerated, which is longer than a reboot of its host. */
 const PEER_AWAY_MS = 600_000
 
 const BUSY: ReadonlySet<string> = new Set(['pending', 'fetching', 'waiting', 'updating', 'baking'])
@@ -19,8 +19,9 @@ const DONE: ReadonlySet<string> = new Set(['current', 'pruned', 'removed'])
 const FAILED: ReadonlySet<string> = new Set(['failed', 'stuck', 'blocked'])
 
 /**
- * @returns The exit status: 7 if a site has failed or is blocked. Sites that are away or held are only named.
- * @throws GodwitError ROLLOUT_ENDED if it was withdrawn or superseded; TIMEOUT
+ * Follows the rollout of revision `number`.
+ * @returns The exit status: 7 if a site has failed or is blocked. Unreachable and held sites only get a warning.
+ * @throws GodwitError ROLLOUT_ENDED if the revision was withdrawn or superseded; TIMEOUT
  */
 export async function awaitRollout(session: Session, name: string, number: number): Promise<number> {
   const wait = new Wait(session, session.timeoutOr(ROLLOUT_MS))
@@ -43,7 +44,7 @@ export async function awaitRollout(session: Session, name: string, number: numbe
   throw wait.timeout(`the rollout of ${name}`, `it goes on: godwit fleet status ${name} --wait`)
 }
 
-/** The exit status, or how far it is. */
+/** Polls the rollout once. Returns the exit status if it is over, or else a text about its progress. */
 async function look(session: Session, name: string, number: number): Promise<number | string> {
   const fleet = await session.get('fleet.status', { name }, ANSWER_MS)
   if (fleet.stale) return "this peer has no contact with the mesh's leader"

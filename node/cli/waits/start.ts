@@ -6,7 +6,10 @@ import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 
-/** @throws GodwitError HYPERVISOR when the start fails, DEFERRED when its host is lost, TIMEOUT while it goes on. */
+/**
+ * Polls a new VM until it runs.
+ * @throws GodwitError HYPERVISOR if the start fails, DEFERRED if the host is lost, TIMEOUT if the VM is still starting.
+ */
 export async function untilRunning(
   session: Session,
   id: string,
@@ -27,7 +30,7 @@ export async function untilRunning(
         wanted: 'running',
       })
     if (state === 'running') return
-    // The command of a container may be over between two looks.
+    // A container's command may start and finish between two polls.
     if (state === 'stopped' && wanted === 'stopped')
       return session.note(`${name} has stopped again: godwit vm logs ${name}`)
     if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
@@ -41,13 +44,16 @@ export async function untilRunning(
   throw wait.timeout(`the start of ${name}`, next)
 }
 
-/** A VM that the command has sent to a site or host may have a namesake at the operator's site. */
+/**
+ * Returns the VM's name for messages. With --site or --host it includes the site, because the operator's site may have
+ * a VM of the same name.
+ */
 export const nameOfCreated = (session: Session, { name, site }: Pick<VmView, 'name' | 'site'>): string =>
   isSentAway(session) ? `${site}/${name}` : name
 
 const isSentAway = (session: Session): boolean => (session.text('site') ?? session.text('host')) !== undefined
 
-/** Also across a restart of the peer. */
+/** Fetches the VM, and retries while the peer restarts. */
 async function look(session: Session, id: string, name: string, leftMs: number): Promise<VmView> {
   const wait = new Wait(session, Math.min(leftMs, AWAY_MS))
   for (let wasAway = false; ; wasAway = true) {

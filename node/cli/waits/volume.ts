@@ -1,4 +1,7 @@
-/** A volume that has just left its holder is free once that host has stored it. A command that attaches it waits for that. */
+/**
+ * Retries a command that attaches a volume until the volume is free. A volume that was just detached from a VM is free
+ * once that VM's host has stored it.
+ */
 import { failureOf } from '../../../protocols/errors.ts'
 import type { Session } from '../session.ts'
 import { Wait } from './wait.ts'
@@ -22,7 +25,10 @@ export async function onceStored<T>(session: Session, attempt: () => Promise<T>)
   }
 }
 
-/** The refusal may be of another site. */
+/**
+ * Returns whether the volume is being stored without a problem, so that a retry can succeed. It asks the refusing site,
+ * which may be another site.
+ */
 async function isStoring(
   session: Session,
   { by, site: named, volume }: { by: string; site?: string; volume: string },

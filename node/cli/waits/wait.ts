@@ -1,5 +1,6 @@
 /**
- * The deadline, the pauses and the progress of a command that polls. The first look comes at once, and the last at or after the deadline.
+ * The deadline, the pauses and the progress of a command that polls. The first poll comes at once, and the last at or
+ * after the deadline.
  *
  *   do if (await isReached()) return
  *   while (await wait.again())
@@ -34,7 +35,7 @@ export class Wait {
     return this.#limitMs - this.elapsedMs
   }
 
-  /** Pauses before the next look. False, at once, when the time is up. */
+  /** Pauses before the next poll. Returns false without a pause if the deadline has passed. */
   async again(pauseMs = LOOK_MS): Promise<boolean> {
     if (this.leftMs <= 0) return false
     await this.#session.io.sleep(pauseMs)

@@ -5,12 +5,15 @@ import { JobPoller } from './job-poller.ts'
 import type { Session } from '../session.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 
-/** The largest sleep.timeoutSeconds. The job fails by that of its host. */
+/** The largest allowed `sleep.timeoutSeconds`. The wake job itself fails after the timeout that its host has configured. */
 const WAKE_MS = 3_600_000
-/** For this peer to hear of the host, once its site has. */
+/** How long this peer may take to see the host alive, after the host's own site has seen it. */
 const HEARD_MS = 10_000
 
-/** @throws Refused if it is not woken; GodwitError TIMEOUT. */
+/**
+ * Wakes the host that a HOST_ASLEEP failure names.
+ * @throws Refused if the host does not wake; GodwitError TIMEOUT.
+ */
 export async function wakeFor(
   session: Session,
   { peer, vm }: Failure & { code: 'HOST_ASLEEP' },

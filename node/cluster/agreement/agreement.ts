@@ -30,7 +30,7 @@ import { mendMesh, mendSite } from './repair-from-grants.ts'
 import { uniqueName } from '../../state/peer-names.ts'
 import { accepted, decode, type Headers } from '../../../protocols/raft/short-heartbeats.ts'
 
-/** How often leaders adapt to their links, and others notice how long they have had no leader. */
+/** How often leaders adapt their timing to their links, and other members check how long they have had no leader. */
 const UPDATE_MS = 500
 /**
  * How often a recovered group's leader announces its generation: one small message to each connected peer that has not
@@ -40,25 +40,29 @@ const ANNOUNCE_MS = 5_000
 
 export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 
-/** A group, as far as the permissions of other peers depend on it. */
+/** The parts of a group that the permission checks for other peers need. */
 export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
 
 type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
   readonly patience: Patience
   /** `raft.levelMax` of the configuration. */
   readonly levelMax?: number | undefined
-  /** The state, the role or the leader of the mesh's or the own site's group has changed. */
+  /** Called when the state, the role or the leader changes in the mesh's group or in this site's group. */
   changed(): void
-  /** The mesh's state did, by this command; undefined: by any. */
+  /** Called when `command` has changed the mesh's state. If `command` is undefined, anything may have changed. */
   agreed(command: MeshCommand | undefined): void
   /** Whether a peer may send Raft messages of a group. */
   mayVote(from: PeerId, group: Proposed, generation: number): boolean
   /**
-   * Why another peer's request is refused; `passedOn` when it is not its own. @throws GodwitError when it cannot be
-   * read
+   * Returns why another peer's request is refused, if it is. `passedOn` means that `from` has forwarded the request for
+   * another peer.
+   * @throws GodwitError if the request cannot be decoded
    */
   refuses(from: PeerId, asked: Asked, passedOn: boolean, group: Proposed): Failure | undefined
-  /** Why this peer may not propose it. As the leader it would be checked by no other. */
+  /**
+   * Returns why this peer may not propose the command. It checks itself, because no other peer checks a leader's own
+   * proposals.
+   */
   refusesOwn(command: MeshCommand): Failure | undefined
 }
 
@@ -111,7 +115,7 @@ export class Agreement {
     })
   }
 
-  /** A group that this peer keeps from now on; it takes part once it is started. */
+  /** Creates a group and registers it for incoming messages. The peer takes part in the group once the group is started. */
   open<State extends Recovering, Command>(
     name: string,
     machine: Machine<State, Command>,
@@ -163,7 +167,7 @@ export class Agreement {
     for (const group of this.#groups.values()) group.stop()
   }
 
-  /** Membership has lost a peer: groups that it leads may elect another leader at once. */
+  /** Tells the groups that membership has lost a peer, so that groups led by that peer may elect another leader at once. */
   forget(peer: PeerId): void {
     for (const group of this.#groups.values()) group.forget(peer)
   }
@@ -179,8 +183,9 @@ export class Agreement {
   }
 
   /**
-   * Names the missing voters when a leader, or its answer, is missing because too few voters are left, and a peer that the
-   * transport knows by its id. For an operator at another peer it says whose disk is full. Other failures stay.
+   * Makes a failure more useful to an operator. Peer ids become names. NO_LEADER and OUTCOME_UNKNOWN become NO_QUORUM
+   * with the missing voters, if too few voters are left. DISK_FULL for a forwarded request names this peer. Other
+   * failures are returned unchanged.
    */
   explained(failure: Failure, isForwarded = false): Failure {
     if (
@@ -251,8 +256,8 @@ export class Agreement {
   }
 
   /**
-   * Proposes the first entry of a new mesh. Of several founders the one that leads does; all of them would propose the
-   * same.
+   * Proposes the first entry of a new mesh. If there are several founders, only the leader proposes. All founders would
+   * propose the same entry.
    */
   #found(): void {
     if (!this.#identity.founds || this.mesh.role !== 'leader' || this.mesh.state.mesh !== '') return
@@ -261,7 +266,8 @@ export class Agreement {
     const [first = alone, ...others] = this.#identity.founders ?? []
     this.proposeMesh(
       { kind: 'found', mesh, ...first, site, siteName, ...(others.length > 0 && { others }) },
-      // On a slow disk it times out, and a single voter sees no other change of leader.
+      // The proposal is retried, because it can time out on a slow disk, and a single voter has no later change of
+      // leader that would trigger it again.
       ({ ok }) => ok || this.#tasks.after(UPDATE_MS, () => this.#found()),
     )
   }

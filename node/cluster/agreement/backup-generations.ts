@@ -1,7 +1,9 @@
 /**
+ * Holds back a generation that was recovered from a backup until it may replace the older generation.
+ *
  * `raft recover` on a data folder that was restored from a backup starts a generation from a state of any age. Hosts
  * that joined after the backup may be a majority of the older generation, and still have a leader. They would
- * quarantine their logs for the new generation, so it sends nothing at first:
+ * quarantine their logs for the new generation, so the new generation sends nothing at first:
  *
  *   unsettled ──a peer answers for a generation that has a leader──────────────────────▶ this log gives way to that generation
  *       └─────a peer answers that the older generation cannot elect a leader without this peer──▶ settled: the generation is
@@ -28,7 +30,7 @@ type Successor = Pick<
   'name' | 'member' | 'generation' | 'state' | 'status' | 'giveWay'
 >
 
-/** Answers of a member whose group has no leader, or a leader without a majority. */
+/** The failure codes with which a member answers if its group has no leader, or a leader without a majority. */
 const NOT_LED = new Set<Code>(['NO_LEADER', 'NO_QUORUM', 'NOT_LEADER', 'TIMEOUT'])
 
 type Ports = {
@@ -56,7 +58,7 @@ export class BackupGenerations {
     return group === undefined || this.#settled.has(name) || !isAlone(group)
   }
 
-  /** Called again and again. */
+  /** Asks the connected peers about each unsettled group. It is called periodically. */
   look(): void {
     for (const group of this.#groups) {
       if (this.isSettled(group.name)) continue
@@ -79,13 +81,14 @@ export class BackupGenerations {
     const answer = yield* suspend<Outcome<Answer<'raft.electable'>>>((resume) =>
       rpc.call(peer, 'raft.electable', question, resume, { timeoutMs: REQUEST_MS }),
     )
-    // An older version does not know the question, but has just answered that there is no leader.
+    // A peer of an older release does not know `raft.electable`. Its answer that there is no leader is then taken as
+    // enough.
     const isElectable = answer.ok ? answer.value.electable : answer.failure.code !== 'UNSUPPORTED'
     if (!isElectable && !isOver()) this.#settled.add(name)
   }
 }
 
-/** This member started the generation from a backup, and has no other member yet. */
+/** Returns whether this member started the generation from a backup, and is still its only member. */
 const isAlone = (group: Successor): boolean =>
   isFromBackup(group.state, group.member) &&
   membersOf(group.status().configuration).every((each) => each === group.member)

@@ -1,6 +1,6 @@
 /**
- * The leader of a group asks its members, and some other admitted peers, what they would be like as voters. An answer
- * is a sample: it stays in memory, and only the decision that is made from it enters the log.
+ * Collects the facts by which a group's leader chooses voters, from the members and from some other admitted peers. The
+ * answers are samples and stay in memory. Only the resulting decision enters the log.
  */
 import { answerOf } from '../../../protocols/codec.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -25,10 +25,13 @@ export type Knowledge = {
   /** Peers that are admitted to the group. */
   peersOf(group: string): readonly Admitted[]
   isRemoved(peer: PeerId): boolean
-  /** Whether a peer may have no vote: it is of a limited site, or of another site than the group and not its witness. */
+  /**
+   * Returns whether a peer is barred from voting: it belongs to a limited site, or to another site than the group's
+   * without being its witness.
+   */
   isOutsider(group: string, peer: PeerId): boolean
   witness(group: string, peer: PeerId): Candidate['witness']
-  /** Whether it is asleep, or going to sleep. */
+  /** Returns whether the peer is asleep, or going to sleep. */
   isResting(group: string, peer: PeerId): boolean
   reachability(peer: PeerId): Reachability
 }
@@ -37,18 +40,21 @@ export type Knowledge = {
 export type Reachability = {
   readonly reachable: boolean
   readonly forMs: number
-  /** Of a peer at another site of a quiet mesh. While it is the same, the peer has not restarted, and its answers hold. */
+  /**
+   * The SWIM incarnation, set only for a peer at another site of a quiet mesh. While it is unchanged the peer has not
+   * restarted, so its earlier answers stay valid.
+   */
   readonly incarnation?: number
 }
 
 export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { kind: 'candidate' }>
 
-/** A peer that names no uplink uses its site's own. */
+/** Returns the name of a peer's uplink. A peer that names no uplink uses its site's default uplink. */
 export const uplinkOf = (named: string, site: string): string => (named === '' ? `site ${site}` : named)
 
 type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status' | 'level' | 'known'>
 
-/** How often voters are asked, and members that may soon vote; and how often all others are. */
+/** How often voters, and members that may soon vote, are asked. Other peers are asked every ASK_OTHERS_MS. */
 const ASK_MS = 5_000
 const ASK_OTHERS_MS = 20_000
 /** How often a voter at another site of a quiet mesh is asked: its power and its round trips may change. */
@@ -63,12 +69,12 @@ export class CandidateSurvey {
   readonly #asking = new Set<PeerId>()
   /** When each peer was last asked, whether it answered or not. */
   readonly #askedMs = new Map<PeerId, number>()
-  /** To how many peers it was asked for its round trips. */
+  /** For each peer, the number of peers to which it was last asked to report round-trip times. */
   readonly #askedAbout = new Map<PeerId, number>()
   /** The incarnation under which a peer gave an answer that is not likely to change. */
   readonly #settled = new Map<PeerId, number | undefined>()
 
-  /** `changed`: an answer differs from the one before in more than its measurements. */
+  /** `changed` is called when a peer's answer differs from its previous answer in more than its measurements. */
   constructor(group: Surveyed, knowledge: Knowledge, transport: Transport, changed: () => void) {
     this.#group = group
     this.#knowledge = knowledge
@@ -88,7 +94,8 @@ export class CandidateSurvey {
   update(nowMs: number): void {
     const { configuration, progress } = this.#group.status()
     const members = new Set(membersOf(configuration).map(peerOf))
-    // A learner that does not take entries may have lost its log, and be another member by now.
+    // The members that accept entries. Any other learner is asked often, because it may have lost its log and have a
+    // new member id.
     const isFed = new Set(
       progress.filter(({ state }) => state === 'replicate').map(({ peer }) => peerOf(peer)),
     )
@@ -97,14 +104,15 @@ export class CandidateSurvey {
     for (const peer of this.answers.keys())
       if (!members.has(peer) && !spares.includes(peer)) this.answers.delete(peer)
     const pool = this.pool()
-    // No VM of such a site is armed until it has three voters.
+    // A site with a witness and fewer than three voters is surveyed often, because none of its VMs is armed until it
+    // has three.
     const lacksVoters =
       voters.size < 3 &&
       [...members, ...spares].some((peer) => this.#knowledge.witness(this.#group.name, peer))
     for (const peer of [...members, ...spares]) {
       if (this.#asking.size >= CANDIDATES_ASKED_MAX) return
       const isUrgent = lacksVoters || (members.has(peer) && (voters.has(peer) || !isFed.has(peer)))
-      // Its round trips to peers that are candidates since then are missing.
+      // If there are new candidates since the peer was last asked, its round-trip times to them are missing.
       const isIncomplete = pool.length > (this.#askedAbout.get(peer) ?? 0)
       const { incarnation, reachable } = this.#knowledge.reachability(peer)
       const isSettled =
@@ -119,12 +127,13 @@ export class CandidateSurvey {
     }
   }
 
-  /** Reachable peers that are not members, from as many sites as possible; metered sites come last. */
+  /** Returns reachable peers that are not members, from as many sites as possible; metered sites come last. */
   spares(): PeerId[] {
     const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
     const bySite = new Map<string, PeerId[]>()
     const admitted = this.#knowledge.peersOf(this.#group.name)
-    // They get no vote then, and have no level to report: each new leader would dial them for nothing.
+    // With three unmetered members and the feature level up to date, metered peers are skipped. They would get no vote
+    // and have no level to report, so each new leader would dial them for nothing.
     const skipsMetered =
       this.#group.level >= this.#group.known &&
       admitted.filter(({ metered, peer }) => !metered && members.has(peer)).length >= 3
@@ -144,7 +153,7 @@ export class CandidateSurvey {
     return spares.slice(0, CANDIDATES_MAX)
   }
 
-  /** Peers to which a candidate reports its round trips: members, and other candidates. */
+  /** Returns the peers to which a candidate reports its round trips: members, and other candidates. */
   pool(): PeerId[] {
     const { configuration } = this.#group.status()
     const peers = [...membersOf(configuration).map(peerOf), ...this.answers.keys()]
@@ -167,13 +176,13 @@ export class CandidateSurvey {
         return this.#transport.blame(peer, `a candidate named ${value.member}`)
       const before = this.answers.get(peer)
       this.answers.set(peer, value)
-      // A peer that has just started is still measuring its round trips.
+      // A peer that has just started is still measuring its round trips, so its answer does not count as settled.
       if (value.uptimeMs >= MEETING_MS && !value.leaving) this.#settled.set(peer, incarnation)
       if (before === undefined || !isSame(before, value)) this.#changed()
     })
   }
 }
 
-/** Round trips and uptime differ in every answer. */
+/** Compares two answers without their round trips and uptime, which always differ. */
 const isSame = (a: CandidateAnswer, b: CandidateAnswer): boolean =>
   (['member', 'uplink', 'power', 'noVote', 'leaving'] as const).every((each) => a[each] === b[each])

@@ -10,7 +10,10 @@ import type { Events } from '../../base/events/event-log.ts'
 
 type Dependencies = {
   readonly events: Events
-  /** Undefined until a log has brought it: a peer that joins hears its leader first. */
+  /**
+   * Returns a peer's name, or undefined until the log has delivered it. A joining peer hears its leader before it has
+   * the log.
+   */
   readonly nameOf: (peer: PeerId) => string | undefined
 }
 
@@ -22,10 +25,13 @@ export type Led = {
   readonly voters: number
 }
 
-/** A group elects a leader within seconds, also over a slow link. */
+/** A group without a leader is reported after this time. An election takes only seconds, even over a slow link. */
 const LEADERLESS_MS = 15_000
 
-/** `isReported`: that the group has no leader. `isNews`: its leader is yet to be reported. */
+/**
+ * The last observed state of a group. `isReported` means that its lack of a leader was reported. `isNews` means that
+ * its new leader is yet to be reported.
+ */
 type Seen = {
   role: Role
   leader: PeerId
@@ -43,7 +49,7 @@ export class Leadership {
     this.#deps = deps
   }
 
-  /** Called at each change of role or leader, and every few seconds. */
+  /** Records events about a group's leader. It is called at each change of role or leader, and every few seconds. */
   update({ group, role, leader, term, voters }: Led, nowMs: number): void {
     const { events, nameOf } = this.#deps
     const seen = this.#seen.get(group) ?? {

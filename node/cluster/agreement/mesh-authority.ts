@@ -1,8 +1,9 @@
 /**
- * Decides which peers may send this one the mesh's log, or a new generation of it. That log holds all rights, so its source matters.
+ * Decides from which peers this peer accepts the mesh's log, or a new generation of it. That log defines all
+ * permissions, so its source matters.
  *
- *   entries, votes      from its own site and from trusted ones
- *   a new generation    the same; but from no other site if this host names signers. Any other waits for `raft confirm`
+ *   entries, votes      from this peer's own site and from trusted sites
+ *   a new generation    the same, but only from the own site if this host names signers. Others need `raft confirm`
  *
  * Invariant: the log that is replaced decides, also while its successor is still empty.
  */
@@ -19,7 +20,7 @@ export class MeshAuthority {
   readonly #site: string
   readonly #log: () => Log
   readonly #border: Border
-  /** The log that gave way, and the peer from which its successor was accepted. */
+  /** The state of the replaced log, and the peer from which the new generation was accepted. */
   #before: { readonly state: MeshState; readonly from: PeerId } | undefined
   #declined: { readonly generation: number; readonly from: PeerId; readonly by: string } | undefined
   #confirmed: string | undefined
@@ -30,7 +31,7 @@ export class MeshAuthority {
     this.#border = border
   }
 
-  /** A recovery that waits for a confirmation. `by`: the first peer that has told of it. */
+  /** The new generation that waits for `raft confirm`, if any. `by` is the first peer that announced it. */
   get unconfirmed(): { readonly generation: string; readonly by: string } | undefined {
     const { generation, state } = this.#log()
     if (
@@ -42,7 +43,7 @@ export class MeshAuthority {
     return { generation: printGeneration(this.#declined.generation), by: this.#declined.by }
   }
 
-  /** Until this peer restarts. */
+  /** Records the operator's confirmation of a generation. It lasts until this peer restarts. */
   confirm(generation: string): void {
     this.#confirmed = generation
   }
@@ -53,7 +54,7 @@ export class MeshAuthority {
     return peer === before?.from || this.#isOwn(peer) || isTrusted(before?.state ?? state, peer)
   }
 
-  /** Whether a message of that generation may be heard, which replaces this log if it is higher. */
+  /** Returns whether a message of this generation may be processed. A higher generation then replaces the local log. */
   accepts(from: PeerId, generation: number): boolean {
     if (!this.#isNew(generation)) return true
     const isAccepted = this.wouldAccept(from, generation)
@@ -68,7 +69,7 @@ export class MeshAuthority {
     return this.#border.isClosed ? this.#isOwn(from) && !this.#border.disowns(from) : this.trusts(from)
   }
 
-  /** A peer that has just joined has no log to keep. */
+  /** Returns whether the generation would replace an existing log. A peer that has just joined has no log to protect. */
   #isNew(generation: number): boolean {
     const { generation: own, state } = this.#log()
     return generation > own && (state.mesh !== '' || this.#before !== undefined)

@@ -14,14 +14,20 @@ import type { Group } from '../raft/group.ts'
 import { LED_MS } from '../raft/lower-generation.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 
-/** A registered generation that has a leader replaces a rival well within this time. */
+/**
+ * The time after which a registered generation counts as abandoned. If it had a leader, it would replace a rival much
+ * sooner.
+ */
 const ABANDONED_MS = 3 * LED_MS
 
 export class RivalGenerations {
   readonly #agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
   readonly #events: Events
   readonly #clock: Clock
-  /** By group: since when the founder of the registered generation is a member of the rival that this peer leads. */
+  /**
+   * For each group, the time since which the registered generation's founder has been a member of the rival that this
+   * peer leads.
+   */
   readonly #abandonedMs = new Map<string, number>()
   readonly #proposals = new SingleFlight()
   readonly #noted = new Map<string, string>()
@@ -32,7 +38,10 @@ export class RivalGenerations {
     this.#events = events
   }
 
-  /** Called often. `group`: the own site's group, or a copy of another site's. */
+  /**
+   * Reports the rivals of a group, and registers its generation if this peer leads it. It is called periodically for
+   * this site's group and for copies of other sites' groups.
+   */
   look(group: SiteGroup, site: string): void {
     const { mesh } = this.#agreement
     const of = generationOf(group.state)
@@ -43,8 +52,8 @@ export class RivalGenerations {
     const isSame = isBegun(of, by)
     const succeeds = registered !== undefined && this.#isAbandoned(registered, group)
     if (registered !== undefined && !succeeds && (isSame(registered) || registered.rivals.some(isSame))) {
-      // Two recoveries drew the same number, so their entries cannot be told apart: the one that is not registered
-      // starts empty.
+      // Two recoveries drew the same generation number, so their entries cannot be told apart. The unregistered one
+      // starts over with an empty log.
       if (!isSame(registered) && registered.generation === of) group.giveWay()
       return
     }
@@ -61,13 +70,16 @@ export class RivalGenerations {
     )
   }
 
-  /** The mesh's group has no registry: its rivals are known only from their messages. */
+  /** Reports rivals of the mesh's group. That group has no registry, so its rivals are known only from their messages. */
   lookAtMesh(): void {
     const { mesh } = this.#agreement
     this.#note(mesh.name, rivalsOf(mesh.state, mesh, ''))
   }
 
-  /** Its founder has given way to the higher number before it learnt of the registration. The rival then takes its place. */
+  /**
+   * Returns whether the registered generation's founder has joined this higher generation, which happens if it had not
+   * learnt of its registration yet. This rival is then registered instead.
+   */
   #isAbandoned({ generation, member }: Registered, { name, role, state }: SiteGroup): boolean {
     const [founder, nowMs] = [peerOf(member), this.#clock.nowMs()]
     const hasJoined = state.hosts[founder] !== undefined && !isUnheard(state, founder)
@@ -83,7 +95,7 @@ export class RivalGenerations {
   }
 }
 
-/** The other generations of a group and what will become of them, for people; empty when there are none. */
+/** Describes a group's rival generations and what will become of them, or returns an empty string if there are none. */
 export function rivalsOf(
   mesh: MeshState,
   { name, generation, rival }: Pick<Group<unknown, never>, 'name' | 'generation' | 'rival'>,

@@ -39,7 +39,7 @@ type Dependencies = {
   /** Whether a peer belongs to the site of a group. */
   isOfGroup(group: string, peer: PeerId): boolean
   readonly following: Pick<LogFollowers, 'add' | 'drop' | 'followed'>
-  /** A copy may come to lead its group. */
+  /** Voter selection, which a copy needs because it may become the leader of its group. */
   readonly voters: Pick<VoterSelection, 'add' | 'drop'>
 }
 
@@ -83,7 +83,7 @@ export class SiteCopies {
     })
   }
 
-  /** The groups themselves stop with all others of this peer. */
+  /** Stops the cleanup. The groups themselves are stopped together with this peer's other groups. */
   stop(): void {
     this.#tasks.stop()
   }
@@ -126,13 +126,14 @@ export class SiteCopies {
   }
 
   /**
-   * A peer learns from the site's log that its copy is no longer needed. If it was away then, it is no longer allowed to read the log,
-   * and learns it from the leader's refusal.
+   * Returns whether this peer should keep its copy. Normally the site's log says when the copy is not needed. A peer
+   * that was unreachable at that time may not read the log any more, and learns it from the leader's refusal.
    */
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
-    // Also a member: a witness does not hear that the entry which removes it was committed.
+    // The refusal counts even for a member, because a witness never hears that the entry which removes it was
+    // committed.
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed || group.role === 'leader'
     const { copies = [], witness } = group.state
     return group.isMember(peer) || group.appliedIndex === 0 || copies.includes(peer) || witness === peer

@@ -56,7 +56,7 @@ export class SiteCopyPlacement {
     this.#ports = ports
   }
 
-  /** Called every PLACE_COPIES_MS. */
+  /** Asks the log holders and candidates, and proposes new holders if needed. It is called every PLACE_COPIES_MS. */
   update(): void {
     if (this.#agreement.site.role !== 'leader') {
       this.#answers.clear()
@@ -87,7 +87,10 @@ export class SiteCopyPlacement {
     this.#agreement.proposeSite({ kind: 'copies', peers: holders }, () => (this.#proposing = false))
   }
 
-  /** A witness that was removed from the mesh may join again, in any site, and must not find its vote waiting. */
+  /**
+   * Reminds the witness of its copy, or unsets a witness that has become ineligible. A removed witness may rejoin the
+   * mesh in any site, and must not get its vote back.
+   */
   #keepWitness(witness: PeerId, nowMs: number): void {
     const { state } = this.#agreement.mesh
     const site = state.peers[witness]?.site ?? ''
@@ -116,7 +119,10 @@ export class SiteCopyPlacement {
     }
   }
 
-  /** One reachable peer from each of COPIES_ASKED_MAX other sites. Metered sites are asked only for a copy that no other has room for. */
+  /**
+   * Returns one reachable peer from each of up to COPIES_ASKED_MAX other sites. Metered sites are included only if
+   * there is no copy and no unmetered site has room.
+   */
   #nearest(hasCopy: boolean): PeerId[] {
     const unmetered = this.#nearestOf(false)
     const isEnough = hasCopy || unmetered.some((peer) => this.#answers.get(peer)?.hasRoom !== false)

@@ -1,4 +1,7 @@
-/** Which failures leave a site's group a majority. Pure; `godwit status` and the arming of VMs both go by it. */
+/**
+ * Computes which failures a site's group can survive with a majority. It is pure, and used by both `godwit status` and
+ * the arming of VMs.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 
 export type SitePeer = {
@@ -12,17 +15,23 @@ export type SitePeer = {
 type Majority = {
   /** Whether the voters that are up are a majority. */
   readonly holds: boolean
-  /** Peers that are up, and without any one of which the majority is gone. Empty: the site survives each single failure. */
+  /** The running voters whose single failure would lose the majority. Empty if the site survives any single failure. */
   readonly needs: readonly PeerId[]
-  /** Whether it holds while the site is cut off from all others. */
+  /** Whether the majority holds while the site is cut off from all other sites. */
   readonly survivesCut: boolean
   /** Voters that are not up. */
   readonly silent: readonly PeerId[]
-  /** What gives the site a vote to spare: its `silent` voters, a witness, or time for a peer to get its vote. */
+  /**
+   * What the site needs to survive the loss of a voter: the return of its `silent` voters, a witness, or time for a
+   * peer to become a voter.
+   */
   readonly lacks: 'nothing' | 'silent-voters' | 'witness' | 'time'
 }
 
-/** @param peers All peers of the site, and its witness in another site. */
+/**
+ * Analyses the majority of a site's group.
+ * @param peers All peers of the site, and its witness in another site.
+ */
 export function majorityOf(peers: readonly SitePeer[]): Majority {
   const voters = peers.filter(({ votes }) => votes)
   const up = voters.filter(({ isUp }) => isUp)

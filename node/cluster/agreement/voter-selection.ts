@@ -1,9 +1,9 @@
 /**
- * Selects the voters and the leader of each group that this peer leads: the cores in protocols/roles/ plan, and this
- * shell carries out one configuration change or transfer at a time.
+ * Selects the voters and the leader of each group that this peer leads: the pure code in protocols/roles/ plans, and
+ * this file carries out one configuration change or transfer at a time.
  *
- * It is also the other side of that. It answers as a candidate, and before a planned stop it hands leadership and votes
- * over, as far as another peer can take them:
+ * This file also answers other leaders as a candidate. Before a planned stop it hands over this peer's leadership and
+ * votes, as far as another peer can take them:
  *
  *   leads ──the plan transfers leadership──▶ votes ──the leader replaces it, or cannot──▶ has left
  */
@@ -38,7 +38,10 @@ export type Own = {
   readonly power: () => 'mains' | 'battery'
 }
 
-/** Of the voters of a group that this peer leads, and which sites are likely to be cut off together. */
+/**
+ * The sites and uplinks of the voters of a group that this peer leads. `sides` are the sets of sites that are likely to
+ * be cut off together.
+ */
 export type VoterPlaces = {
   readonly voters: readonly Pick<Candidate, 'site' | 'uplink'>[]
   readonly sides: readonly Side[]
@@ -48,24 +51,27 @@ type Ports = { readonly clock: Clock; readonly transport: Transport }
 
 /** How soon a leader plans after the mesh's peers or its own group's members have changed. */
 const UPDATE_MS = 500
-/** How often it plans while nothing changes: what it then waits for takes ten seconds and more. */
+/** How often a leader plans while nothing changes. The timeouts that the plan then waits for are ten seconds and more. */
 const QUIET_MS = 2_000
-/** How often it plans, and asks the candidates, while the group is settled (`#isSettled`). A change of voters then waits for minutes anyway. */
+/**
+ * How often a leader plans, and asks the candidates, while the group is settled (`#isSettled`). A change of voters then
+ * waits for minutes anyway.
+ */
 const SETTLED_MS = 10_000
 /** A peer that has been reachable for this long has had its chance to become a voter. */
 const SETTLED_AFTER_MS = 60_000
-/** Entries that a member may lack and still count as caught up: as many may be in flight in a busy group. */
+/** The number of entries that a member may lack and still count as caught up. A busy group may have this many in flight. */
 const BEHIND_MAX = 256
-/** A peer that announced its stop, and has not repeated that for so long, stays. */
+/** A peer's announcement that it is stopping expires after this time, unless the peer repeats it. */
 const LEAVING_MS = 15_000
-/** Bound of a planned stop's hand-over: ten slow round trips for each of the two groups. */
+/** The time limit of the hand-over before a planned stop: ten slow round trips for each of the two groups. */
 const HAND_OVER_MS = 5_000
 const LEAVE_AGAIN_MS = 100
-/** Time for the leader to find a new voter: a question to other peers, and their answers. */
+/** The time that the leader gets to find a replacement voter, enough to ask other peers and get their answers. */
 const REPLACE_MS = 1_000
-/** Without a leader, or without its answer, for so long, there is nobody to hand anything over to. */
+/** A stopping peer gives up the hand-over if it has had no leader, or no answer from the leader, for this long. */
 const LEADERLESS_MS = 1_500
-/** A joint configuration is left within a few round trips. */
+/** How soon a leader plans again during joint consensus, which ends within a few round trips. */
 const JOINT_UPDATE_MS = 25
 
 export class VoterSelection {
@@ -101,7 +107,7 @@ export class VoterSelection {
     for (const each of this.#selections.values()) each.stop()
   }
 
-  /** A group that this peer may come to lead. */
+  /** Registers a group of which this peer may become the leader. */
   add(kind: Kind, group: Selectable): void {
     this.#selections.set(group.name, this.#make(kind, group))
   }
@@ -111,7 +117,7 @@ export class VoterSelection {
     this.#selections.delete(group)
   }
 
-  /** At the leader: the newest feature level that all reachable non-members know; 0 until each has answered. */
+  /** On the leader, returns the newest feature level that all reachable non-members know, or 0 until each has answered. */
   knownOutside(group: string): number {
     return this.#selections.get(group)?.knownOutside() ?? 0
   }
@@ -120,7 +126,7 @@ export class VoterSelection {
     return this.#selections.get(group)?.places() ?? { voters: [], sides: [] }
   }
 
-  /** Before a planned stop: hands over leadership and votes. `done` after HAND_OVER_MS at the latest. */
+  /** Hands over leadership and votes before a planned stop. Calls `done` after HAND_OVER_MS at the latest. */
   handOver(done: () => void): void {
     const leave = (): boolean => {
       if (this.#selections.values().every((each) => each.hasLeft())) return true
@@ -131,7 +137,7 @@ export class VoterSelection {
   }
 }
 
-/** The selection of one group. */
+/** Selects the voters of one group. */
 class GroupSelection {
   readonly group: Selectable
   readonly #kind: Kind
@@ -139,12 +145,12 @@ class GroupSelection {
   readonly #knowledge: Knowledge
   readonly #ports: Ports
   readonly #survey: CandidateSurvey
-  /** Only while this peer leads. */
+  /** The planner's state, which exists only while this peer leads the group. */
   #roles: Roles | undefined
-  /** Members that have announced their stop, first and last time. */
+  /** The members that have announced their stop, with the times of the first and the latest announcement. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
-  /** What the newest plan was made of, and when. */
+  /** The inputs and the time of the latest plan. */
   #planned:
     | {
         readonly members: unknown
@@ -154,8 +160,8 @@ class GroupSelection {
       }
     | undefined
   /**
-   * This peer's own planned stop: since when, when the leader last answered, and whether it has nothing left to hand
-   * over.
+   * The time at which this peer began its own planned stop. The next fields record when the leader last answered, and
+   * whether the hand-over is complete.
    */
   #leavesMs: number | undefined
   #answeredMs: number | undefined
@@ -178,7 +184,7 @@ class GroupSelection {
     this.#tasks.stop()
   }
 
-  /** Called every UPDATE_MS. */
+  /** Plans again if the inputs have changed or the last plan is old. It is called every UPDATE_MS. */
   updateIfDue(): void {
     if (this.group.role !== 'leader') {
       if (this.#planned !== undefined) this.#forget()
@@ -215,7 +221,8 @@ class GroupSelection {
     if (this.#tasks.isStopped) return
     if (this.group.role !== 'leader') return this.#forget()
     const nowMs = this.#ports.clock.nowMs()
-    // All hosts of a site are members, at least as learners. Of the mesh's group only candidates are (node/cluster/raft/log-followers.ts).
+    // All hosts of a site are members of its group, at least as learners. In the mesh's group only candidates are
+    // members (node/cluster/raft/log-followers.ts).
     this.#roles ??= newRoles(this.#kind, this.#kind === 'site', nowMs)
     this.#survey.update(nowMs)
     const { configuration: members } = this.group.status()
@@ -241,7 +248,7 @@ class GroupSelection {
     return { voters, sides: this.#roles?.sides.inForce ?? [] }
   }
 
-  /** This peer as a candidate, with its round trips to the peers in `to`. */
+  /** Describes this peer as a candidate, with its round trips to the peers in `to`. */
   candidate(to: readonly PeerId[]): CandidateAnswer {
     const { clock, transport } = this.#ports
     const rttMs = Object.fromEntries(
@@ -263,7 +270,10 @@ class GroupSelection {
     }
   }
 
-  /** At the leader: a member announces its stop. Answers whether it still votes, and whether it will keep its vote. */
+  /**
+   * Handles a member's announcement of its stop on the leader. Returns whether the member still votes, and whether it
+   * will keep its vote.
+   */
   memberLeaves(member: MemberId): { votes: boolean; stays: boolean } {
     const { configuration } = this.group.status()
     const votes = isVoter(configuration, member)
@@ -284,7 +294,7 @@ class GroupSelection {
     const { clock, transport } = this.#ports
     if (this.#leavesMs === undefined) {
       this.#leavesMs = this.#answeredMs = clock.nowMs()
-      // A peer that answered earlier may be stopping, too, and could not take anything over.
+      // Earlier answers are discarded, because those peers may be stopping too, and could then take nothing over.
       this.#survey.clear()
     }
     const { leader, name, member, role } = this.group
@@ -358,7 +368,8 @@ class GroupSelection {
       const isOutsider = this.#knowledge.isOutsider(this.group.name, peer)
       if (isOutsider && !isVoter(configuration, member)) continue
       const isResting = this.#knowledge.isResting(this.group.name, peer)
-      // A learner gets heartbeats, which must not cross sites for a host that sleeps.
+      // A sleeping host is not kept as a learner of the mesh's group, because its heartbeats would cross sites for
+      // nothing.
       if (isResting && this.#kind === 'mesh' && !isVoter(configuration, member)) continue
       const known = admitted.get(peer)
       const { state, match, recentActive, level } = progressOf.get(member) ?? NO_PROGRESS
@@ -366,7 +377,8 @@ class GroupSelection {
         ? { reachable: true, forMs: nowMs - this.#startedMs }
         : this.#knowledge.reachability(peer)
       const isReachable = seen.reachable || recentActive
-      // Heartbeats bring no level from a learner whose round trip is longer than the election timeout, and the timing adapts only to voters.
+      // A distant learner's feature level is taken from its survey answer. Heartbeats bring no level if the round trip
+      // exceeds the election timeout, and the timing adapts only to voters.
       const isFarLearner = level === 0 && recentActive && !isVoter(configuration, member)
       // A member that cannot apply the group's entries must neither vote nor lead.
       const canApply = (isFarLearner ? (answer?.level ?? 0) : level) >= this.group.level
@@ -377,7 +389,7 @@ class GroupSelection {
         site,
         uplink: uplinkOf(answer?.uplink ?? '', site),
         uptimeMs: answer?.uptimeMs ?? 0,
-        // A peer that has not answered may be configured not to vote.
+        // A non-voter counts as reachable only after it has answered, because it may be configured not to vote.
         reachable: isReachable && (answer !== undefined || isVoter(configuration, member)),
         standingMs: seen.forMs,
         power: answer?.power ?? 'mains',

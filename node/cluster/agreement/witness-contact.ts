@@ -1,6 +1,6 @@
 /**
- * Whether this host hears its site's witness in another site. Membership takes too long to notice a cut WAN, and only the leader gets
- * answers to heartbeats, so the host polls the witness itself, for as long as `hears` is called.
+ * Tracks whether this host hears its site's witness in another site. Membership takes too long to notice a cut WAN, and
+ * only the leader gets answers to heartbeats, so the host polls the witness itself, for as long as `hears` is called.
  *
  *   heard ──no answer for SILENT_MS──▶ silent ──answers for STEADY_MS without such a gap──▶ heard
  */
@@ -11,9 +11,12 @@ import type { Transport } from '../../../protocols/transport.ts'
 import { askLogHolder } from './site-copy-placement.ts'
 
 const ASK_MS = 900
-/** Longer than a round trip with two retransmissions. No longer than it takes to arm a VM, so none is armed before the first answer. */
+/**
+ * The time without an answer after which the witness is silent. It exceeds a round trip with two retransmissions. It is
+ * no longer than arming takes, so no VM is armed before the first answer.
+ */
 const SILENT_MS = ARM_AFTER_MS
-/** A link that comes and goes arms nothing. */
+/** A silent witness must answer for this long to count again, so that a flapping link arms no VM. */
 const STEADY_MS = 10_000
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
@@ -29,7 +32,7 @@ export class WitnessContact {
     this.#ports = ports
   }
 
-  /** To be called about each second. */
+  /** Polls the witness, and returns whether it is heard. Call it about once a second. */
   hears(peer: PeerId): boolean {
     const nowMs = this.#ports.clock.nowMs()
     if (this.#contact?.peer !== peer)

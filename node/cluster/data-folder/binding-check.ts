@@ -1,5 +1,5 @@
 /**
- * Checks at start whether a data folder is the one that this peer used last. Pure.
+ * Checks at start whether a data folder is the one that this peer used last. The functions are pure.
  *
  * A folder that was restored from a backup, rolled back with its file system or copied to another machine holds old
  * votes, grants and promises. With them the peer could vote twice in a term, or start a VM that has moved away. So a
@@ -23,7 +23,7 @@ import { type Binding, bindingIn, type Facts, type Position } from '../../../sto
 import { describeDamage } from '../../../storage/seal.ts'
 import type { Store } from '../../../storage/store.ts'
 
-/** What was read where the mark should be. */
+/** The result of reading the mark file. */
 export type FoundMark =
   | { readonly kind: 'none' }
   | { readonly kind: 'mark'; readonly mark: Position }
@@ -38,10 +38,10 @@ export type BindingResult =
   | { readonly kind: 'first' }
   | { readonly kind: 'mismatch'; readonly why: string }
 
-/** Characters of a reason, which goes into messages and the journal. */
+/** The maximum length of the reason for a mismatch, which goes into messages and the journal. */
 const WHY_MAX = 400
 
-/** What a folder is bound to, and how a reason names it. */
+/** The facts to which a data folder is bound, each with its name in messages. */
 const FACTS = [
   ['machine', 'machine'],
   ['product', 'the hardware with product uuid'],
@@ -69,14 +69,14 @@ export function checkBinding(binding: Binding | undefined, found: FoundMark, fac
 function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Facts): string | undefined {
   const mark = markIn(found)
   if (found.kind === 'damaged') return `its mark cannot be read: ${found.why}`
-  // Without a readable place for the mark a new folder is used all the same; `godwit status` shows it as unbound.
+  // A new folder is used even if the mark's location cannot be read. `godwit status` then shows the folder as unbound.
   if (binding === undefined)
     return mark && `it has no binding, and its mark has counter ${mark.counter}: it is older than its mark`
   // An empty fact could not be read: it is ignored.
   for (const [fact, what] of FACTS)
     if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
       return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
-  // The first raise of a binding was interrupted, or the mark could never be written.
+  // It is no mismatch if the binding's first update was interrupted, or if the mark could never be written.
   if (isFirstRaise(binding, mark)) return undefined
   if (found.kind === 'unusable') return `its mark cannot be read: ${found.why}`
   if (mark === undefined) return 'its mark is missing'
@@ -91,8 +91,8 @@ export const markIn = (found: FoundMark): Position | undefined =>
   found.kind === 'mark' ? found.mark : undefined
 
 /**
- * Counter 1 is that of a new incarnation, whose mark may not be written yet: there is none, or that of the previous
- * one.
+ * Returns whether the binding is of a new incarnation (counter 1) whose mark is not written yet. The mark is then
+ * missing, or belongs to the previous incarnation.
  */
 const isFirstRaise = (binding: Binding, mark: Position | undefined): boolean =>
   binding.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
@@ -107,7 +107,7 @@ export const isMarkBehind = (mark: Position | undefined, { id, counter }: Positi
 export const isAsNewAsMark = (binding: Binding | undefined, found: FoundMark): boolean =>
   binding !== undefined && markIn(found)?.id === binding.id && markIn(found)?.counter === binding.counter
 
-/** The facts to bind to: a fact that cannot be read at this start keeps its bound value. */
+/** Returns the facts for the next binding. A fact that cannot be read at this start keeps its earlier value. */
 export const mergeFacts = (bound: Facts, now: Facts): Facts => ({
   machine: now.machine || bound.machine,
   product: now.product || bound.product,

@@ -2,8 +2,9 @@
  * Keeps the binding of the data folder and the mark outside it up to date while the peer runs. binding-check.ts tells
  * what they are for, and checks them once at start.
  *
- * Both are raised before the peer does anything else, soon after each durable write, and when the peer stops. While the
- * mark cannot be written, the peer runs on, `godwit status` shows its folder as `unbound`, and the raise is repeated.
+ * The counters of both are raised before the peer does anything else, soon after each durable write, and when the peer
+ * stops. While the mark cannot be written, the peer runs on, `godwit status` shows its folder as `unbound`, and the
+ * raise is repeated.
  */
 import type { Clock, Dice } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
@@ -15,12 +16,12 @@ import type { Op, Store } from '../../../storage/store.ts'
 import { Tasks } from '../../base/tasks.ts'
 import { checkStore, type FoundMark, isMarkBehind, markIn, mergeFacts } from './binding-check.ts'
 
-/** Port: the mark outside the data folder, and the machine and file system that the folder is on. */
+/** The interface to the mark file outside the data folder, and to the facts about the folder's machine and file system. */
 export type MarkPort = {
-  /** Both as they were when the folder was opened. */
+  /** The mark as it was when the data folder was opened. `facts` were read at the same time. */
   readonly found: FoundMark
   readonly facts: Facts
-  /** Done once the new mark is synced; a failed write leaves the old one. */
+  /** Writes the mark, and calls `done` once it is synced. A failed write leaves the old mark. */
   write(mark: Position, done: Done<void>): void
 }
 
@@ -38,13 +39,16 @@ export class FolderBinding {
   readonly mismatch: string | undefined
   /** The folder had no binding before this start. */
   readonly isFirst: boolean
-  /** The peer's store. A durable write through it schedules a raise; on a mismatch it refuses all writes. */
+  /**
+   * The peer's store. Each durable write schedules an increment of the binding's counter. On a mismatch all writes are
+   * refused.
+   */
   readonly store: Store
   readonly #ports: Ports
   #binding: Binding | undefined
   #mark: Position | undefined
   #markFailure: string | undefined = 'its mark is not written yet'
-  /** Callbacks of the raise in progress; undefined when there is none. */
+  /** The callbacks that wait for the counter increment in progress, or undefined if none is in progress. */
   #raising: (() => void)[] | undefined
   readonly #tasks: Tasks
 
@@ -63,12 +67,12 @@ export class FolderBinding {
     }
   }
 
-  /** After this raise, a copy of the folder that was made before the start is older than the mark. */
+  /** Raises the counter at startup, so that any copy of the folder from before the start is older than the mark. */
   start(done: () => void): void {
     this.#raise(() => done())
   }
 
-  /** Raises once more, so that the stopped folder is the newest. */
+  /** Raises the counter a last time, so that the stopped folder is newer than any copy made while the peer ran. */
   stop(done: () => void): void {
     this.#tasks.stop()
     if (this.mismatch !== undefined) return done()
@@ -98,7 +102,10 @@ export class FolderBinding {
     })
   }
 
-  /** Writes the mark first if it is behind, so that it never gets two steps behind the binding. */
+  /**
+   * Raises the counter in the binding and then in the mark. A mark that is behind is written first, so that it never
+   * falls two steps behind.
+   */
   #raise(done: () => void): void {
     const callbacks: (() => void)[] = [done]
     this.#raising = callbacks

@@ -10,12 +10,18 @@ const pathIn = (dataDir: string): string => join(dataDir, 'crash.json')
 const startsShape = record({ boot: text(64, 0), atMs: integer(0, 2 ** 48), kills: integer(0, 2 ** 48) })
 const startsIn = (dataDir: string): string => join(dataDir, 'starts.json')
 
-/** An operator may kill a peer once or twice. More often in a row it is the kernel, or a fault in native code. */
+/**
+ * The number of consecutive kills that is reported as a crash. An operator may kill a peer once or twice, but more
+ * kills point to the kernel or to a fault in native code.
+ */
 const KILLS_MIN = 3
-/** A process that has run for longer begins a new row. */
+/** The count of consecutive kills starts over after a process has run for this long. */
 const ROW_MS = 24 * 3_600_000
 
-/** It writes synchronously and past the store, because the process ends next, and the store may be what is broken. */
+/**
+ * Records a crash. It writes synchronously and bypasses the store, because the process is about to end and the store
+ * may be broken.
+ */
 export function noteCrash(dataDir: string, error: unknown): void {
   try {
     writeFileSync(pathIn(dataDir), JSON.stringify({ why: describeBug(error), atMs: Date.now() }))
@@ -32,13 +38,16 @@ export function lastCrash(dataDir: string): BugMark | undefined {
   }
 }
 
-/** A process that is killed can note nothing, so each start counts those before it in this boot of the host. */
+/**
+ * Records this start, and reports repeated kills as a crash. A killed process can record nothing, so each start counts
+ * the earlier starts since the host booted.
+ */
 function noteStart(dataDir: string, boot: string, atMs: number): BugMark | undefined {
   const kills = killsBefore(dataDir, boot, atMs)
   try {
     writeFileSync(startsIn(dataDir), JSON.stringify({ boot, atMs, kills }))
   } catch {
-    // A peer starts on a full disk too.
+    // The error is ignored, because a peer must start even on a full disk.
   }
   const why = `it has ended ${kills} times in a row without an orderly stop, as by a signal or for lack of memory`
   return kills < KILLS_MIN ? undefined : { kind: 'crash', why, atMs }
@@ -54,7 +63,10 @@ function killsBefore(dataDir: string, boot: string, atMs: number): number {
   }
 }
 
-/** The note of a recent bug says more than a count of ends. */
+/**
+ * Records this start, and returns the previous crash, if any. A recently recorded bug is preferred, because it says
+ * more than a count of kills.
+ */
 export function crashBefore(dataDir: string, boot: string, atMs: number): BugMark | undefined {
   const killed = noteStart(dataDir, boot, atMs)
   const bug = lastCrash(dataDir)

@@ -1,5 +1,6 @@
 /**
- * Whether the records of the groups prove that a VM belongs to this host, after `peer replace`. Pure.
+ * Decides whether the records of the groups prove that a VM belongs to this host, after `peer replace`. The functions
+ * are pure.
  *
  * Other hosts may act on an old record: they remember their promises, so they never start a VM that they have given up.
  * A replaced host may have forgotten promises. It needs proof that no later record gives the VM to another host:
@@ -23,9 +24,7 @@ export type Records = {
   readonly state: SiteState
 }
 
-/**
- * Why the site's record of a VM does not match the grant of this host; undefined when it does, or when neither exists.
- */
+/** Returns why the site's record of a VM does not match this host's grant, or undefined if they match or neither exists. */
 export function recordMismatch(
   self: PeerId,
   record: Pick<SiteVm, 'host' | 'epoch' | 'move'> | undefined,
@@ -37,7 +36,7 @@ export function recordMismatch(
   return record.move && `move ${record.move.m} is in progress`
 }
 
-/** Why the site's record that a VM is on this host is no proof; undefined when it is. */
+/** Returns why the site's record does not prove that a VM belongs on this host, or undefined if it does prove that. */
 export function whySiteUnproven({ self, site, mesh, state }: Records, epoch: Epoch): string | undefined {
   const generation = generationOf(state)
   if (generation === 0 || epoch[2] === generation) return undefined
@@ -47,7 +46,7 @@ export function whySiteUnproven({ self, site, mesh, state }: Records, epoch: Epo
   return silent === undefined ? whyHomeUnproven({ self, mesh }, epoch) : describeSilent(mesh, silent, 'site')
 }
 
-/** Why the mesh's record that a VM's home is this site is no proof; undefined when it is. */
+/** Returns why the mesh's record does not prove that this site is a VM's home, or undefined if it does prove that. */
 export function whyHomeUnproven(
   { self, mesh }: Pick<Records, 'self' | 'mesh'>,
   epoch: Epoch,

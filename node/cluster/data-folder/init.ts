@@ -15,11 +15,11 @@ import { dice } from './dice.ts'
 import { initialLogs } from './initial-logs.ts'
 
 export type Joined = { readonly mesh: string; readonly peer: string; readonly site: string }
-/** `sitesBefore`: those that the mesh had, if the join created another one. */
+/** The result of a join. If the join has created a new site, `sitesBefore` lists the sites that the mesh had before. */
 export type Join = Joined & { readonly sitesBefore?: readonly string[] }
 
 type JoinOptions = {
-  /** As encodeToken printed it. */
+  /** The join token, in the text form of `encodeToken`. */
   readonly token: string
   readonly site: string
   readonly name: string
@@ -27,7 +27,7 @@ type JoinOptions = {
   readonly asksAboutSite?: boolean
 }
 
-/** Six round trips over a slow link and an entry of the mesh's group, with a margin of the same length. */
+/** The timeout of a join: twice the time for six round trips over a slow link and one commit in the mesh's group. */
 const JOIN_MS = 20_000
 
 /** Founds a new mesh, with this peer as its first, and a new site. */
@@ -50,7 +50,8 @@ export const initialise = (config: Config, names: { site: string; name: string }
 /**
  * Joins the mesh that issued the token. Ends once the mesh has committed the admission. A peer that was removed from
  * that mesh can join again with its old data folder: it keeps its key, grants and disks, and is a new member of its
- * groups. It can be repeated, with any valid token after a lost answer, and with the same one after success, which changes nothing.
+ * groups. After a lost answer the join can be repeated with any valid token. Repeating a successful join with the same
+ * token changes nothing.
  */
 export async function joinMesh(config: Config, options: JoinOptions): Promise<Outcome<Join>> {
   const { site, name, asksAboutSite = false } = options
@@ -85,7 +86,8 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
       requestJoin({ token: { ...token, ...at }, privateKey, hello, timeoutMs: JOIN_MS })
     let welcome = await askAt({})
     for (const deputy of token.deputies ?? []) {
-      // Any other failure is an answer, or the issuer may have admitted this peer.
+      // Another peer named in the token is tried only if no connection was made. Any other failure is a real answer, or
+      // the issuer may have admitted this peer.
       if (welcome.ok || welcome.failure.code !== 'PEER_UNREACHABLE' || mayHaveAdmitted(welcome.failure)) break
       welcome = await askAt(deputy)
     }
@@ -93,7 +95,7 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
       if (!mayHaveAdmitted(welcome.failure)) await write(store, [attemptsOp(before)])
       return failed(explainExpired(welcome.failure, token.expiresMs))
     }
-    // The peer may have run since, and its logs must stay.
+    // A repeated join keeps the existing logs, because the peer may have run since the first join.
     if (isDone) return settle(store, known, [])
     const { meshId, siteId, founder, peers } = welcome.value
     const identity = identityOf(options, { mesh: meshId, peer, site: siteId, founds: false })
@@ -103,10 +105,10 @@ export async function joinMesh(config: Config, options: JoinOptions): Promise<Ou
       ...logs,
     ])
     if (!joined.ok) return joined
-    // Last, so that a crash before it leaves a join that can be repeated.
+    // The join is marked as complete last, so that it can be repeated after a crash at any earlier point.
     const ended = await write(store, [attemptsOp({ unanswered: [], joinedWith: token.id })])
     if (!ended.ok) return ended
-    // The only peer of a site that joins again is its founder, too.
+    // A site's only peer that joins again is reported as its founder too, but has created no new site.
     if (!founder || known?.site === siteId) return joined
     const sitesBefore = [...new Set(peers.map((each) => each.site))]
       .filter((each) => each !== site)
@@ -127,7 +129,10 @@ function explainExpired(failure: Failure, expiresMs: number): Failure {
   return { code: 'TOKEN_REFUSED', why: 'expired', expired, clock }
 }
 
-/** @param mesh The only one that the folder may belong to already. */
+/**
+ * Opens the data folder, runs `use`, and closes the folder.
+ * @param mesh The only mesh to which the folder may already belong.
+ */
 async function withFolder(
   { dataDir: folder }: Config,
   mesh: string | undefined,
@@ -161,7 +166,8 @@ async function settle(
 }
 
 /**
- * Addresses for other peers: the configured ones, else the listen addresses, except those that stand for any interface.
+ * Returns the addresses that other peers should dial: those in `announce`, or else the listen addresses without the
+ * wildcard ones.
  */
 function addressesOf(config: Config, peer: string): string[] {
   const addresses =

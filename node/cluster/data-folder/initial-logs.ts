@@ -8,7 +8,10 @@ import { foundAlone, groupsFounded, MESH_GROUP, siteGroupOf } from '../../state/
 
 type Terms = { readonly dice: Dice; readonly foundsSite: boolean; readonly wallMs: number }
 
-/** `known`: the identity that the folder had before. A peer that joins again as the only one of its site keeps the log of that site's group. */
+/**
+ * Returns the store operations that create a peer's logs. `known` is the folder's previous identity. A peer that joins
+ * again as its site's only peer keeps the log of that site's group.
+ */
 export function initialLogs(
   store: Pick<Store, 'recovered'>,
   known: Identity | undefined,

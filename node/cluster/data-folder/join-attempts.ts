@@ -1,7 +1,8 @@
 /**
- * What a data folder remembers of `join`, so that it can be repeated at any time. The mesh may admit a peer whose answer is then
- * lost. It refuses a member that joins again, because that would discard the member's logs. So the peer names the tokens of its
- * unanswered attempts: if one of them has admitted it, it has no logs of that admission yet.
+ * Records the attempts of `join` in the data folder, so that `join` can be repeated at any time. The mesh may admit a
+ * peer whose answer is then lost. The mesh refuses a member that joins again, because that would discard the member's
+ * logs. So the peer names the tokens of its unanswered attempts: if one of them has admitted it, it has no logs of that
+ * admission yet.
  */
 import { codec } from '../../../protocols/codec.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -12,7 +13,7 @@ import { key } from '../../../storage/keyspace.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 
 const shape = record({
-  /** Ids of tokens, the oldest first. */
+  /** The token ids of the attempts that got no answer, oldest first. */
   unanswered: list(ulid, UNANSWERED_MAX),
   /** Id of the token of the last join that was completed. */
   joinedWith: optional(ulid),
@@ -33,13 +34,13 @@ export const attemptsOp = (attempts: JoinAttempts): Op => ({
   value: RECORD.encode(attempts),
 })
 
-/** To be on disk before the token is presented. */
+/** Adds an unanswered attempt. The result must be on disk before the token is presented. */
 export const withAttempt = (attempts: JoinAttempts, token: string): JoinAttempts => ({
   ...attempts,
   unanswered: [...new Set([...attempts.unanswered, token])].slice(-UNANSWERED_MAX),
 })
 
-/** After any other failure the admission may be committed all the same. */
+/** The failures that are definite refusals. After any other failure the admission may still have been committed. */
 const REFUSALS = new Set([
   'TOKEN_REFUSED',
   'SITE_NEW',
@@ -50,6 +51,9 @@ const REFUSALS = new Set([
   'FEATURE_UNKNOWN',
 ])
 
-/** `tried`: no connection was made. */
+/**
+ * Returns whether the mesh may have admitted this peer despite the failure. `tried` is set only if no connection was
+ * made.
+ */
 export const mayHaveAdmitted = (failure: Failure): boolean =>
   failure.code === 'PEER_UNREACHABLE' ? failure.tried === undefined : !REFUSALS.has(failure.code)

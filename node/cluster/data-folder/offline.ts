@@ -35,17 +35,17 @@ import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
 import { ifUndamaged } from '../raft/open-log.ts'
 import { type Replacement, replacement } from './replace.ts'
 
-/** Printed by the commands, as JSON too: the names of the fields are released. */
+/** The description of a new generation. The commands also print it as JSON, so its field names must not change. */
 export type Begun = {
   readonly group: string
   readonly generation: number
   readonly generationName: string
-  /** The last entry that is kept. */
+  /** The index of the last log entry that is kept. */
   readonly index: number
   readonly peer: string
   /** Names of the other voters, whose logs are quarantined. */
   readonly lost: readonly string[]
-  /** Counts of what is kept, as text. */
+  /** A text with the numbers of peers, VMs and other objects in the recovered state. */
   readonly kept: string
   /** Number of entries after `index`, which may have been committed or not. */
   readonly proposed: number
@@ -55,11 +55,14 @@ export type Begun = {
 
 export type Prepared = {
   readonly begun: Begun
-  /** Those `claims` that need no confirmation: the folder is as new as its mark, so it was moved, not restored. */
+  /** The VMs in `claims` that need no confirmation: the folder is as new as its mark, so it was moved, not restored. */
   readonly confirmedByMark: readonly string[]
-  /** This peer's site was limited, and trusts itself. */
+  /** Whether this recovery of the mesh makes this peer's limited site a trusted site. */
   readonly takesOver: boolean
-  /** Starts the generation, synced, and writes an entry in the journal. @param here Names of confirmed VMs. */
+  /**
+   * Writes the new generation durably, and adds an entry to the journal.
+   * @param here The names of the VMs that are confirmed to run on no other host.
+   */
   begin(here: readonly string[]): Promise<Outcome<void>>
   close(): Promise<void>
 }
@@ -67,7 +70,10 @@ export type Prepared = {
 type Folder = { readonly store: LevelStore; readonly identity: Identity }
 export type Place = Pick<Config, 'dataDir' | 'markDir'>
 
-/** @param typed Name of a group; `site` stands for the group of this peer's site. */
+/**
+ * Prepares `raft recover` from the newest log of a group in the data folder.
+ * @param typed The name of a group; `site` stands for the group of this peer's site.
+ */
 export const prepareRecovery = (
   config: Place,
   typed: string,
@@ -79,7 +85,10 @@ export const prepareRecovery = (
     return { group, ...newestLog(store, group) }
   })
 
-/** @param path Names the snapshot in errors. */
+/**
+ * Prepares `raft snapshot restore` from the bytes of a snapshot file.
+ * @param path Names the snapshot in errors.
+ */
 export const prepareRestore = (
   config: Place,
   bytes: Uint8Array,

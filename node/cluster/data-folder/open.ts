@@ -18,8 +18,8 @@ const OTHERS = 0o007
 const IDENTITY = key('meta', 'identity')
 
 /**
- * Reads the peer's private key, or creates it. It stays when a join fails, so that the next attempt has the same peer
- * id.
+ * Reads the peer's private key, or creates it. The key is kept when a join fails, so that the next attempt has the same
+ * peer id.
  */
 export function privateKeyOf(folder: string, make: () => Uint8Array): Uint8Array {
   restrictAccess(folder)
@@ -50,7 +50,8 @@ function restrictAccess(folder: string): void {
 export type OpenFolder = { readonly store: LevelStore; readonly identity: Identity | undefined }
 
 /**
- * Fails with DATA_LOCKED while another process uses the folder, with DATA_NEWER or DATA_CORRUPT when it cannot be read.
+ * Opens the store and reads the peer's identity. Fails with DATA_LOCKED while another process uses the folder, and with
+ * DATA_NEWER or DATA_CORRUPT if the folder cannot be read.
  */
 export async function openFolder(folder: string, takes?: Reader): Promise<Outcome<OpenFolder>> {
   try {
@@ -60,7 +61,7 @@ export async function openFolder(folder: string, takes?: Reader): Promise<Outcom
   }
   const store = await openStore(join(folder, 'store'), takes)
   if (!store.ok) {
-    // Names the folder, not the store in it: that is what the operator has configured.
+    // The error names the data folder and not the store in it, because the operator has configured the folder.
     return store.failure.code === 'DATA_LOCKED' ? failed({ code: 'DATA_LOCKED', folder }) : store
   }
   try {
@@ -78,7 +79,10 @@ export async function openFolder(folder: string, takes?: Reader): Promise<Outcom
   }
 }
 
-/** Opens a folder that belongs to a mesh. If `use` throws, the folder is closed again, and that is the failure. */
+/**
+ * Opens a data folder that belongs to a mesh, and calls `use`. If `use` throws, the folder is closed and the error is
+ * returned as the failure.
+ */
 export async function withOwnFolder<T>(
   folder: string,
   use: (store: LevelStore, identity: Identity) => T | Promise<T>,
@@ -107,7 +111,7 @@ const unreadable = (folder: string): GodwitError =>
 export const writeIdentity = (store: LevelStore, to: Identity): Promise<Outcome<void>> =>
   write(store, [{ kind: 'put', key: IDENTITY, value: identity.encode(to) }])
 
-/** Resolves once it is synced. */
+/** Writes the operations, and resolves once they are synced to disk. */
 export const write = (store: Store, ops: readonly Op[]): Promise<Outcome<void>> =>
   new Promise((resolve) => store.write(ops, true, resolve))
 

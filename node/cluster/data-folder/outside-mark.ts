@@ -35,13 +35,13 @@ const markPath = (markDir: string, { mesh, peer }: Pick<Identity, 'mesh' | 'peer
 
 async function writeMark(path: string, markDir: string, mark: Position, dataDir: string): Promise<void> {
   const made = makeFolder(markDir, 0o700)
-  // If a power cut removed the new folder with the mark, the next start would report a mismatch.
+  // A new folder is synced too. If a power cut lost the folder with the mark, the next start would report a mismatch.
   if (made !== undefined) await syncFolder(dirname(made))
   const text = jsonWithSum({ format: 1, ...mark, folder: dataDir, at: new Date().toISOString() })
   await writeWhole(path, (file) => file.writeFile(text))
 }
 
-/** Older versions wrote marks without a checksum. */
+/** The keys of a mark from an older release, which has no checksum. */
 const KEYS_WITHOUT_SUM = ['format', 'id', 'incarnation', 'counter', 'folder', 'at']
 
 function readMark(path: string): FoundMark {
@@ -60,7 +60,7 @@ function readMark(path: string): FoundMark {
   }
 }
 
-/** A fact that cannot be read is empty. */
+/** Reads the identifiers of the machine, the file system and the folder. An identifier that cannot be read is empty. */
 function readFacts(dataDir: string): Facts {
   return {
     machine: readText('/etc/machine-id'),
@@ -72,7 +72,7 @@ function readFacts(dataDir: string): Facts {
 
 const readText = (path: string): string => textOf(path, 'utf8').trim().slice(0, 64)
 
-/** UUID of the file system, as udev links it to the device. */
+/** Returns the UUID of the folder's file system, from udev's links to devices. */
 function fileSystemOf(dataDir: string): string {
   const folder = '/dev/disk/by-uuid'
   try {
@@ -92,7 +92,10 @@ const STABLE_INODES = new Set([
   0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e, 0x01021994,
 ])
 
-/** Inode and creation time, which differ in a copy. On other file systems the path must do. */
+/**
+ * Identifies a folder by its inode and creation time, which differ in a copy. On file systems without stable inodes it
+ * uses the path.
+ */
 function folderOf(dataDir: string): string {
   try {
     if (!STABLE_INODES.has(statfsSync(dataDir).type)) return `path ${realpathSync(dataDir)}`

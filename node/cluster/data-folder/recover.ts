@@ -1,9 +1,9 @@
 /**
  * `raft recover` and `raft snapshot restore`: start a new generation of a group from the log or snapshot that one
- * member has, with that member as the only voter. Pure; offline.ts opens and writes the data folder.
+ * member has, with that member as the only voter. This file is pure; offline.ts opens and writes the data folder.
  *
  *   kept       every entry that this member knows to be committed, or that the snapshot contains. Later entries may or
- *              may not have been committed: of them only what ends no grant (node/state/commands.ts)
+ *              may not have been committed: only those that end no grant are kept (node/state/commands.ts)
  *   lost       what only other members had. It ends no grant: hosts present their grants to the new generation, and the
  *              highest epoch wins (node/state/recovery.ts)
  *   revoked    open join tokens, because one may have been used in a lost entry
@@ -50,10 +50,10 @@ import { committedIn, replay, replayed, firstLogOf, ifUndamaged, type Opened } f
 
 type State = MeshState | SiteState
 
-/** What one member has of a group: the state that its log leads to, and where the log ends. */
+/** One member's log of a group: the state after replaying the log, and where the log ends. */
 export type SurvivingLog = {
   readonly owner: LogOwner | undefined
-  /** The last entry that is known to be committed. */
+  /** The index of the last entry that is known to be committed. */
   readonly index: number
   /** Number of entries after `index`, which may have been committed or not. */
   readonly proposed?: number
@@ -65,7 +65,10 @@ export type SurvivingLog = {
 const machineOf = (group: string): TableMachine<State, never> =>
   (group === MESH_GROUP ? MESH : SITE) as unknown as TableMachine<State, never>
 
-/** The log in a data folder; undefined when there is none. @throws GodwitError DATA_CORRUPT */
+/**
+ * Reads and replays a group's log in a data folder, or returns undefined if there is none.
+ * @throws GodwitError DATA_CORRUPT
+ */
 export function survivingLog(store: Recoverable, group: string): SurvivingLog | undefined {
   const owner = recoverOwner(store, group)
   const found = recover(store, group)
@@ -101,14 +104,18 @@ export const logOfSnapshot = (file: SnapshotFile, owner: LogOwner | undefined): 
 
 export type FoundLog = {
   readonly log: SurvivingLog
-  /** A generation that is in use already, even if the log does not show it. */
+  /** A generation that is already in use, even if the log does not show it. The new generation must be higher. */
   readonly floor: number
-  /** The log was quarantined before, for example by `peer replace`. It stays there: the log in its place is empty. */
+  /**
+   * Whether the log was already quarantined, for example by `peer replace`. It then stays in quarantine, because the
+   * current log is empty.
+   */
   readonly isQuarantined?: boolean
 }
 
 /**
- * The log to recover from: the current one, else the readable part of a damaged one, else a quarantined one.
+ * Returns the log to recover from: the current log, or the readable part of it if it is damaged, or else a quarantined
+ * log.
  *
  * @throws GodwitError DATA_CORRUPT when nothing can be read, NOT_FOUND when there is nothing.
  */
@@ -124,7 +131,7 @@ export function newestLog(store: Recoverable, group: string): FoundLog {
   throw new GodwitError({ code: 'NOT_FOUND', what: 'log of group', name: group })
 }
 
-/** What can be read of a damaged log: a snapshot, and the undamaged entries after it. */
+/** Replays the readable part of a damaged log: a snapshot, and the undamaged entries after it. */
 function salvagedLog(store: Recoverable, group: string): SurvivingLog | undefined {
   const remains = salvageOf(store, group)
   if (remains === undefined) return undefined
@@ -155,7 +162,7 @@ type Options = Omit<FoundLog, 'log'> & {
   readonly wallMs: number
 }
 
-/** Makes the writes that start the new generation. */
+/** Returns the new generation, with the store operations that start it. */
 export function newGeneration(
   store: Recoverable,
   group: string,
@@ -173,7 +180,7 @@ export function newGeneration(
   return { ...owner, index: first.snapshot.index, lost, ops }
 }
 
-/** The same for a peer that runs, whose log is `held`. */
+/** Starts a new generation like `newGeneration`, but in a running peer, whose current log is `held`. */
 export function successorLog(
   group: string,
   identity: Pick<Identity, 'peer' | 'site'>,
@@ -202,7 +209,7 @@ function firstLogAfter(
   { mesh, floor, from }: Pick<Options, 'floor' | 'mesh'> & { readonly from: 'backup' | 'file' | undefined },
   dice: Dice,
 ): { readonly owner: LogOwner; readonly first: Recovered } {
-  // This peer's own site, or one whose log it keeps a copy of.
+  // The group belongs to this peer's own site, or to a site of whose log this peer keeps a copy.
   const groupSite = group === MESH_GROUP ? '' : ((mesh && siteOfGroup(mesh, group)) ?? site)
   // The new generation names the registered one that it replaces. Without that the mesh takes it for a rival.
   const registered = mesh?.generations?.[groupSite]?.generation ?? 0
@@ -217,7 +224,7 @@ function firstLogAfter(
   })
   if ('tokens' in state) {
     revokeOpenTokens(state)
-    // A site that takes the mesh over has to vote.
+    // This site's limits are lifted, because a site that takes over the mesh must be able to vote.
     setLimits(state, site, undefined)
   } else if (envelope.level >= TRANSITIONS) voidTrials(state)
   const owner = { member, generation }
@@ -233,7 +240,7 @@ function isFromBackup(store: Recoverable, group: string): boolean {
   return floors !== undefined && floors[group === MESH_GROUP ? 'mesh' : 'site'] === 0
 }
 
-/** Every host that may hold a grant from the group: those in its state, and those that the mesh has admitted. */
+/** Returns every host that may hold a grant from the group: those in its state, and those that the mesh has admitted. */
 function hostsOf(group: string, state: State, mesh: MeshState | undefined, site: string): PeerId[] {
   if (group === MESH_GROUP) return Object.keys((state as MeshState).peers)
   const admitted = mesh === undefined ? [] : peersOfSite(mesh, site)

@@ -1,13 +1,13 @@
 /**
  * `peer replace`: makes a data folder usable again after a binding mismatch (binding-check.ts), as a new incarnation of
- * its peer. Pure; offline.ts opens and writes the folder.
+ * its peer. This file is pure; offline.ts opens and writes the folder.
  *
  *   binding     a new one, with the next incarnation. Other copies of the old folder have a mismatch from now on
  *   logs        quarantined. This peer may have voted since the folder was saved, so it returns to each group as a new
  *               member, to which the other members send the log. No group starts again automatically, even if this peer had
  *               the only vote: others may have joined since. An operator decides that, by `raft recover`
  *   grants      unconfirmed, until the site's log or an operator confirms them (unconfirmed-grants.ts)
- *   promises    kept: they only forbid
+ *   promises    kept, because they can only forbid a start
  *   arrivals    deleted, so that what moves have left here stays: guests may have run on it since the folder was saved
  *   damage      damaged records are quarantined, and missing ones accepted as lost (storage/seal.ts)
  */
@@ -38,20 +38,20 @@ import { ifUndamaged } from '../raft/open-log.ts'
 type GroupFate = {
   readonly group: string
   /**
-   * `filled`: other members send the log. `stopped`: this peer had the only vote, as far as the folder shows. `none`:
-   * there is no log.
+   * What happens to the group. `filled` means that other members will send the log. `stopped` means that this peer was
+   * the only voter, as far as the folder shows. `none` means that there is no log.
    */
   readonly fate: 'filled' | 'stopped' | 'none'
 }
 
-/** Printed by the command, as JSON too: the names of the fields are released. */
+/** The result of `peer replace`. The command also prints it as JSON, so its field names must not change. */
 export type Replacement = {
   readonly peer: string
   readonly incarnation: number
   /** Why the folder was refused; empty when it was not. */
   readonly why: string
   readonly groups: readonly GroupFate[]
-  /** Names of the VMs whose grants are unconfirmed now. */
+  /** The names of the VMs whose grants become unconfirmed. */
   readonly vms: readonly string[]
 }
 
@@ -116,7 +116,7 @@ export function replacement(
   }
 }
 
-/** Groups of this peer, and of other sites whose log it keeps a copy of. */
+/** Returns this peer's own groups, and the groups of other sites whose logs it keeps copies of. */
 function logsIn(store: Recoverable, identity: Identity): string[] {
   const prefix = key('raftMember', '')
   const found = store.recovered(prefix).map(([at]) => at.slice(prefix.length))

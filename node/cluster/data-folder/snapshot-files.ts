@@ -1,6 +1,6 @@
 /**
- * Port and adapter: writes the file of `raft snapshot save`. The file is complete or absent, and readable by its owner
- * only.
+ * Writes the file of `raft snapshot save`, behind an interface. The file is complete or absent, and readable by its
+ * owner only.
  */
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { fileFailure, writeWhole } from '../../../storage/files/system/durable.ts'
@@ -8,7 +8,7 @@ import { sendFile } from '../../../storage/files/import/pipe-source.ts'
 
 export type SnapshotFiles = { save(path: string, bytes: Uint8Array, done: Done<void>): void }
 
-/** VM specs in a snapshot may contain secrets. */
+/** Only the owner may read a snapshot, because its VM specs may contain secrets. */
 const MODE = 0o600
 
 export const snapshotFiles = (): SnapshotFiles => ({

@@ -1,6 +1,6 @@
 /**
- * What a peer may do with the VMs in its data folder after `peer replace`. The folder may come from a backup: since
- * then a VM may have moved away or been deleted, and this host may have made a promise that the folder does not
+ * Decides what a peer may do with the VMs in its data folder after `peer replace`. The folder may come from a backup:
+ * since then a VM may have moved away or been deleted, and this host may have made a promise that the folder does not
  * contain.
  *
  *   May the peer act on VMs at all?
@@ -47,7 +47,7 @@ const GROUPS = ['site', 'mesh'] as const
 /** A position in the log of one generation. */
 export type LogPosition = { readonly generation: number; readonly index: number }
 
-/** What the groups know, by which grants are confirmed. */
+/** The view of the Raft groups that is needed to confirm grants. */
 export type Evidence = {
   /** How far this peer has applied the group's log. */
   applied(group: GroupName): LogPosition
@@ -58,20 +58,23 @@ export type Evidence = {
    * the grant and no move is in progress, or when there is neither a record nor a grant.
    */
   unconfirmed(vm: string): string | undefined
-  /** Why the group's record that a VM is here under `epoch` is no proof; undefined when it is. */
+  /**
+   * Returns why the group's record does not prove that a VM belongs here under `epoch`, or undefined if it does prove
+   * that.
+   */
   unproven(group: GroupName, epoch: Epoch): string | undefined
   /** VMs that the site's log places here while a move of theirs is in progress. */
   moving(): string[]
   /** Whether the group's log contains every grant that this host ever took, and this host has them all. */
   isComplete(group: GroupName): boolean
-  /** The peer may do something that it could not do before. */
+  /** Called when a restriction was lifted, so that the peer may act on more than before. */
   changed(): void
 }
 
 export class UnconfirmedGrants {
   readonly #store: Store
   readonly #evidence: Evidence
-  /** Undefined when the folder was never replaced; then nothing is restricted. */
+  /** The record of `peer replace`. If the folder was never replaced, it is undefined and nothing is restricted. */
   #replaced: Replaced | undefined
   readonly #vms: Set<string>
   readonly #pending = new SingleFlight()
@@ -96,7 +99,7 @@ export class UnconfirmedGrants {
     return `its grant came with a data folder that was replaced, and is not confirmed yet: ${why}`
   }
 
-  /** Why this host must not take a new grant from that record of a group; undefined when it may. */
+  /** Returns why this host must not accept a new grant under `epoch` from the group's log, or undefined if it may. */
   whyUnproven(group: GroupName, epoch: Epoch): string | undefined {
     return this.#replaced && this.#evidence.unproven(group, epoch)
   }
@@ -106,18 +109,21 @@ export class UnconfirmedGrants {
     return this.#replaced === undefined || this.#replaced.newest === true || this.#isComplete(group)
   }
 
-  /** An operator has confirmed that the VM runs on no other host. */
+  /** Confirms a grant because an operator has stated that the VM runs on no other host. */
   confirm(vm: string): void {
     if (!this.#vms.delete(vm)) return
     this.#store.write([confirmedOp(vm)], true, () => this.#evidence.changed())
   }
 
-  /** Called whenever the groups' states may have changed. */
+  /**
+   * Tracks the catching up, and confirms the grants that the logs prove. It is called whenever the groups' states may
+   * have changed.
+   */
   update(): void {
     if (this.#replaced === undefined) return
     for (const group of GROUPS)
       if (!this.#hasFloor(group)) this.#pending.run(group, (done) => this.#readFloor(group, done))
-    // Read again: a leader on this peer answers at once.
+    // `#replaced` is read again, because `#readFloor` updates it synchronously if this peer is the leader.
     const replaced = this.#replaced
     if (replaced === undefined || this.#groupBehind() !== undefined) return
     if (replaced.moves !== 'doubted')
@@ -126,14 +132,14 @@ export class UnconfirmedGrants {
     const confirmed = [...this.#vms].filter((vm) => this.#evidence.unconfirmed(vm) === undefined)
     if (confirmed.length === 0) return
     for (const vm of confirmed) this.#vms.delete(vm)
-    // Not synced: after a crash these grants are confirmed again.
+    // The write is not synced, because after a crash these grants are simply confirmed again.
     this.#store.write(confirmed.map(confirmedOp), false, () => {})
     this.#evidence.changed()
   }
 
   /**
-   * Runs once, before the peer acts on any VM. So every offer that this host has forgotten is among the moves known
-   * now.
+   * Marks the VMs that are moving as unconfirmed. It runs once, before the peer acts on any VM, so these moves include
+   * every offer that this host has forgotten.
    */
   #addMoving(replaced: Replaced, done: () => void): void {
     const moving = this.#evidence.moving()
@@ -156,11 +162,11 @@ export class UnconfirmedGrants {
     if (replaced === undefined || !this.#evidence.isComplete(group)) return
     const known = replaced.complete ?? { mesh: false, site: false }
     this.#replaced = { ...replaced, complete: { ...known, [group]: true } }
-    // Not synced: after a crash the log shows it again.
+    // The write is not synced, because after a crash the same fact is derived from the log again.
     this.#store.write([replacedOp(this.#replaced)], false, () => {})
   }
 
-  /** A group whose log is not applied far enough. */
+  /** Returns a group whose log this peer has not yet applied far enough, if there is one. */
   #groupBehind(): GroupName | undefined {
     const floors = this.#replaced?.floors
     if (floors === undefined) return undefined
@@ -169,7 +175,7 @@ export class UnconfirmedGrants {
     )
   }
 
-  /** Whether the position to reach is known, in the generation that this peer follows now. */
+  /** Returns whether the log index to catch up to is known for the generation that this peer follows. */
   #hasFloor(group: GroupName): boolean {
     const { floors, generations } = this.#replaced as Replaced
     const { generation } = this.#evidence.applied(group)
@@ -183,7 +189,8 @@ export class UnconfirmedGrants {
     this.#evidence.read(group, (outcome) => {
       done()
       const replaced = this.#replaced
-      // While two generations of the group exist, the leader may be of the other one.
+      // An answer from another generation is ignored. While a group has two generations, the leader may belong to the
+      // other generation.
       const isSame = outcome.ok && outcome.value.generation === this.#evidence.applied(group).generation
       if (!isSame || replaced === undefined) return
       const { generation, index } = outcome.value
@@ -194,7 +201,8 @@ export class UnconfirmedGrants {
         generations: { ...generations, [group]: generation },
       }
       this.#replaced = next
-      // Synced before the peer acts on the log: after a restart it would accept an older state of the log otherwise.
+      // The index is synced before the peer acts on the log. Otherwise the peer would accept an older state of the log
+      // after a restart.
       this.#store.write([replacedOp(next)], true, () => this.#evidence.changed())
     })
   }

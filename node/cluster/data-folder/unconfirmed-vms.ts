@@ -1,7 +1,7 @@
 /**
- * VMs that an operator must confirm when `raft recover` runs on a replaced data folder. The group starts again from
- * this folder alone, so no log can tell whether a VM has moved to another host since the folder was saved. The operator
- * can: `raft recover` asks for each of these VMs, and a confirmed VM may start here.
+ * Finds the VMs that an operator must confirm when `raft recover` runs on a replaced data folder. The group starts
+ * again from this folder alone, so no log can tell whether a VM has moved to another host since the folder was saved.
+ * The operator can: `raft recover` asks for each of these VMs, and a confirmed VM may start here.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -19,7 +19,10 @@ import { newGrant } from '../../vm/record.ts'
 
 type Records = Pick<Store, 'recovered'>
 
-/** @param state The state that the group starts again from. */
+/**
+ * Returns the VMs that need the operator's confirmation.
+ * @param state The state from which the group starts again.
+ */
 export function vmsToConfirm(store: Records, self: PeerId, state: SiteState): SiteVm[] {
   if (replacedIn(store) === undefined) return []
   const unconfirmed = new Set(unconfirmedIn(store))

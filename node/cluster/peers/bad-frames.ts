@@ -1,6 +1,7 @@
 /**
- * Blames the sender of a frame that a decoder refuses: the frame is counted, and too many of them end the connection. UNSUPPORTED is no
- * fault, because a newer version may send what this one does not know: a request is answered with it, any other frame is dropped.
+ * Blames the sender of a frame that a decoder refuses: the frame is counted, and too many of them end the connection.
+ * UNSUPPORTED is no fault, because a newer version may send messages that this version does not know. Such a request is
+ * answered with UNSUPPORTED, and any other frame is dropped.
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed } from '../../../protocols/outcome.ts'
@@ -9,7 +10,10 @@ import type { Channel, Service, Transport } from '../../../protocols/transport.t
 import type { Bugs } from '../../base/events/bugs.ts'
 import { guardChannel } from '../../base/events/stream-guards.ts'
 
-/** With `bugs`, a bug in serving a channel closes only that channel. */
+/**
+ * Wraps a transport so that bad frames are blamed on their senders. If `bugs` is given, a bug in serving a channel
+ * closes only that channel.
+ */
 export function blamingTransport(
   transport: Transport,
   counts: { badFrame(protocol: string): void },

@@ -1,7 +1,7 @@
 /**
- * The peers that this one accepts connections from: those in the mesh's state, and before there is any, those that were known when this peer
- * last ran. Updated when the mesh's state changes. Work beyond a comparison is done only for what changed, because in a storm of joins every
- * peer updates after each of them.
+ * Tracks the peers from which this peer accepts connections. These are the peers in the mesh's state or, until that
+ * state is available, the peers that were known when this peer last ran. Work beyond a comparison is done only for what
+ * changed, because in a storm of joins every peer updates after each join.
  *
  *   admitted ─▶ known, allowed to connect, on disk       removed ─PARTING_MS─▶ neither known nor allowed; its record stays on disk
  */
@@ -15,7 +15,7 @@ import { Tasks } from '../../base/tasks.ts'
 import { admittedById } from '../../state/mesh-index.ts'
 import type { MeshState } from '../../state/mesh.ts'
 
-/** A removed peer can still receive the answer to its last request. */
+/** How long a removed peer stays allowed, so that it can still receive the answer to its last request. */
 const PARTING_MS = 1_000
 
 type Ports = { readonly clock: Clock; readonly store: Store; readonly transport: Transport }
@@ -26,11 +26,11 @@ export class KnownPeers {
   readonly #admitted: () => MeshState['peers']
   /** The admitted peers at the last update. */
   #seen: MeshState['peers'] = {}
-  /** Known, and not among those. */
+  /** The known peers that are not in the mesh's state, with their addresses. */
   readonly #others = new Map<PeerId, Addresses>()
-  /** Their newest addresses are not on disk, nor about to be. */
+  /** The peers whose newest addresses are neither on disk nor being written. */
   readonly #unwritten = new Set<PeerId>()
-  /** Whether the transport has the current list. */
+  /** Whether the transport has the current list of allowed peers. */
   #isAllowed = false
   readonly #tasks: Tasks
 
@@ -53,11 +53,12 @@ export class KnownPeers {
     return this.#addressesOf(peer) !== undefined
   }
 
-  /** The mesh's state has changed. */
+  /** Updates the allowed peers and their stored addresses. Call it when the mesh's state has changed. */
   update(): void {
     const peers = this.#admitted()
     if (peers !== this.#seen) this.#see(peers)
-    // With one peer, the mesh is being founded or recovered by it: the others are not admitted again yet.
+    // No peer is dropped while the mesh has only one. That peer is founding or recovering the mesh, and the other peers
+    // are not admitted again yet.
     if (admittedById(peers).size > 1) this.#part()
     this.#allow()
     this.#write()
@@ -84,8 +85,8 @@ export class KnownPeers {
     for (const id of this.#others.keys())
       this.#tasks.soon(id, PARTING_MS, () => {
         if (this.#admitted()[id] !== undefined) return
-        // Its record stays on disk. Without it, a damaged log of the mesh would look like one that no other peer had
-        // (node/cluster/agreement/repair-from-grants.ts).
+        // The removed peer's record stays on disk. Without it, a damaged log of the mesh would look like one that no
+        // other peer had (node/cluster/agreement/repair-from-grants.ts).
         this.#others.delete(id)
         this.#isAllowed = false
         this.update()

@@ -1,13 +1,14 @@
 /**
- * Whether this peer was removed from its mesh, and how it learns that:
+ * Tracks whether this peer was removed from its mesh:
  *
  *   peer ──its own log of the mesh says so, or a peer that refuses its connection does (protocols/removal/)──▶ removed
  *     ◀──its own log is newer than that message, and has it as a peer: it was admitted again ────────────────────┘
  *
- * A removed peer is not ready and refuses every change. Its VMs go on under their grants. No other peer accepts its messages, so it can
- * harm no group. The removal is not written down: after a second `join` the log is replayed, and passes through the removal again. Only a
- * peer that left by `godwit leave` is stopped, and does not start again. One that a spare has replaced ends its guests, and keeps the
- * message on disk, so that a boot without a network starts none.
+ * A removed peer is not ready and refuses every change. Its VMs go on under their grants. No other peer accepts its
+ * messages, so it can harm no group. The removal is not stored, because after a second `join` the log is replayed, and
+ * passes through the removal again. Only a peer that left by `godwit leave` is stopped, and does not start again. A
+ * peer that a spare host has replaced ends its guests, and keeps the message on disk, so that a boot without a network
+ * starts no guest.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
@@ -41,7 +42,10 @@ type Position = { readonly generation: number; readonly index: number }
 const isAhead = (one: Position, other: Position): boolean =>
   one.generation > other.generation || (one.generation === other.generation && one.index > other.index)
 
-/** From this peer's log, or from a message of another peer whose log is newer. */
+/**
+ * Returns the details of this peer's removal, if any. They come from its own log, or from the message of a peer whose
+ * log is newer.
+ */
 export function removalOf(
   mesh: Peers,
   self: PeerId,
@@ -60,7 +64,7 @@ const detailsOf = ({ atMs, by, isReplaced }: Details): Details => ({
   ...(isReplaced && { isReplaced }),
 })
 
-/** The message for each removed peer that tries to connect. */
+/** Returns the message to send to each removed peer if it tries to connect. */
 export function removalNotices(mesh: Peers, position: Position): ReadonlyMap<PeerId, Uint8Array> {
   const parted = Object.values(mesh.removed ?? {}).filter(({ id }) => mesh.peers[id] === undefined)
   return new Map(
@@ -78,13 +82,13 @@ export class Removal {
   readonly #left: () => void
   /** The newest message that another peer refused a connection with. */
   #message: Removed | undefined
-  /** `godwit leave` is in progress here. */
+  /** Whether `godwit leave` is in progress on this peer. */
   #isLeaving = false
   #isWritten = false
   #isReported = false
   #isNoticeKept: boolean
 
-  /** `left`: this peer has left by its own command, and that is on disk: it should stop. */
+  /** `left` is called once this peer has left by its own command and has stored that on disk. The peer should then stop. */
   constructor(
     identity: Identity,
     ports: Ports,
@@ -126,30 +130,33 @@ export class Removal {
     return this.#details()?.isReplaced === true
   }
 
-  /** Also after `godwit leave`, which its own log may never show. */
+  /** Returns whether this peer was removed or has left. Its own log may never show a `godwit leave`. */
   isOut(): boolean {
     return this.#isWritten || this.#details() !== undefined
   }
 
-  /** `failure` as a sentence. */
+  /** Describes this peer's removal in a sentence, or returns undefined if it is a member. */
   text(): string | undefined {
     const failure = this.failure()
     return failure && describeFailure(failure)
   }
 
-  /** This peer is about to propose its own removal. */
+  /** Records that this peer is about to propose its own removal. */
   leaving(): void {
     this.#isLeaving = true
   }
 
-  /** What the mesh's group answered to that. */
+  /** Handles the outcome of this peer's proposal to remove itself. */
   answered(outcome: Outcome<unknown>): void {
     if (outcome.ok) this.#leave()
-    // With OUTCOME_UNKNOWN it may still be committed.
+    // After OUTCOME_UNKNOWN the peer is still leaving, because the removal may yet be committed.
     else if (outcome.failure.code !== 'OUTCOME_UNKNOWN') this.#isLeaving = false
   }
 
-  /** The mesh's state has changed, or another peer has sent a message. */
+  /**
+   * Checks for this peer's removal, and refreshes the notices for removed peers. It is called when the mesh's state
+   * changes or a notice arrives.
+   */
   update(): void {
     const mesh = this.#mesh()
     this.#ports.transport.part(PROTOCOL, removalNotices(mesh.state, positionOf(mesh)))
@@ -167,7 +174,7 @@ export class Removal {
     this.#ports.store.write([spareNoticeOp(notice)], true, ({ ok }) => (this.#isNoticeKept = ok))
   }
 
-  /** Written down, so that this peer does not start again as a member. */
+  /** Stores on disk that this peer has left, so that it does not start again as a member. */
   #leave(): void {
     if (this.#isWritten) return
     this.#isWritten = true

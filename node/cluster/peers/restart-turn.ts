@@ -1,6 +1,6 @@
 /**
- * The order in which the peers of a site restart, for example with a new version: one after the other, each once others have taken
- * over its votes, and the next one when the site is whole again.
+ * The state machine for a rolling restart of a site's peers, as for an upgrade. A peer restarts once other peers have
+ * taken over its votes. The next peer gets its turn when the site is whole, which means healthy, again.
  *
  *   waiting ──the site is whole, no other peer is drained──▶ taking ──others have its votes──▶ confirming ──still alone──▶ restarting
  *      ▲                                                       │                                   │                           │
@@ -8,16 +8,17 @@
  *                                                                                                                              ▼
  *                                               over ◀──its mark is gone── releasing ◀──ready, and its guests run── returning
  *
- * The turn is the mark `draining` in the mesh's log, which peers of every version know. A peer sets its own mark, and then reads the
- * others' from a copy of the log that is at least as new. Of two peers that do so at the same time, the one whose entry comes later sees
- * the other mark. A peer that sees one gives way, so two peers of a site never restart together.
+ * A peer takes its turn by setting the mark `draining` in the mesh's log, which peers of every version know. A peer
+ * sets its own mark, and then reads the other peers' marks from a copy of the log that is at least as new. Of two peers
+ * that do so at the same time, the one whose entry comes later sees the other mark. A peer that sees another mark backs
+ * off, so two peers of a site never restart together.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { siteVoters } from '../../../protocols/roles/targets.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../../rpc/views.ts'
 
-/** What this peer answers about itself and its site. */
+/** The local peer's API answers about itself and its site. */
 export type Answers = {
   readonly status: StatusView
   readonly peers: readonly PeerView[]
@@ -33,25 +34,28 @@ export type Sight = {
   readonly draining: boolean
   /** Other peers of the site that are drained, or restarting. */
   readonly drained: readonly string[]
-  /** What must be well before another peer of the site restarts, apart from these. */
+  /** The problems that block a restart in this site, other than drained peers. */
   readonly obstacles: readonly string[]
-  /** Why this peer is not as it should be after a restart. */
+  /** The problems that show that this peer has not recovered from a restart. */
   readonly faults: readonly string[]
   readonly voters: number
   readonly votersWanted: number
-  /** Its guests, by VM id, with the name of the VM. */
+  /** The names of the VMs that run on this host, by VM id. */
   readonly guests: ReadonlyMap<string, string>
   /** VMs that should run on this host, by id. */
   readonly wanted: ReadonlySet<string>
 }
 
 export type Event =
-  /** `sight` is undefined when the peer does not answer; `confirms`: its copy of the mesh's log was brought up to date for this. */
+  /**
+   * The result of a poll. `sight` is undefined if the peer does not answer. `confirms` means that the peer's copy of
+   * the mesh's log was brought up to date first.
+   */
   | { readonly kind: 'seen'; readonly sight: Sight | undefined; readonly confirms: boolean }
-  /** The answer to the `drain` with that number. */
+  /** The result of the `drain` effect with the same `attempt`. `why` is the failure, or empty. */
   | { readonly kind: 'drained'; readonly attempt: number; readonly why: string }
   | { readonly kind: 'released'; readonly why: string }
-  /** The operator's command has ended; `why` it failed, or empty. */
+  /** The operator's restart command has ended. `why` is its failure, or empty. */
   | { readonly kind: 'ran'; readonly why: string }
   | { readonly kind: 'interrupted' }
 
@@ -77,14 +81,17 @@ export type Turn = {
   /** Name of this peer. */
   peer: string
   phase: 'waiting' | 'taking' | 'confirming' | 'restarting' | 'returning' | 'releasing' | 'over'
-  /** Whether an earlier command on this host left its turn behind. */
+  /** Whether an earlier restart on this host has left its `draining` mark behind. */
   readonly isLeft: boolean
-  /** The wait for the turn ends here. */
+  /** The deadline for waiting for this peer's turn. */
   readonly endMs: number
-  /** An operator had drained the peer before, and it stays drained. */
+  /** Whether an operator had drained the peer before the restart, so that it stays drained afterwards. */
   staysDrained: boolean | undefined
   attempt: number
-  /** Since when only voters are missing, and when to take the turn. */
+  /**
+   * The time since which the site has been healthy, except for missing voters. `takeMs` is when this peer will take its
+   * turn.
+   */
   wholeMs: number | undefined
   takeMs: number | undefined
   guests: ReadonlyMap<string, string>
@@ -95,14 +102,17 @@ export type Turn = {
   said: string
 }
 
-/** Peers that waited for the same one take their turns at different moments; the spread doubles with each collision. */
+/** The jitter before taking the turn, so that waiting peers do not all take it at once. It doubles with each collision. */
 const SPREAD_MS = 2_000
 const SPREAD_MS_MAX = 32_000
-/** A peer that has returned may vote once it has been reachable for 10 s, or 20 s if it was lost before. Some are configured not to vote. */
+/**
+ * How long to wait for missing voters. A returned peer may vote after being reachable for 10 s, or 20 s if it was lost.
+ * The wait is limited, because some peers are configured not to vote.
+ */
 const VOTERS_MS = 60_000
-/** A peer with a large store and many guests starts within a minute. */
+/** How long to wait for the restarted peer. Even with a large store and many guests it starts within a minute. */
 const RETURN_MS = 300_000
-/** `systemctl reboot` returns before anything stops. */
+/** How long to wait for the peer to stop after the command, because `systemctl reboot` returns before anything stops. */
 const STOP_MS = 30_000
 
 export const newTurn = (nowMs: number, waitMs: number, isLeft: boolean): Turn => ({
@@ -162,7 +172,7 @@ function seen(
   if (sight?.draining === true && sight.drained.length > 0)
     return [...say(turn, `${sight.drained.join(', ')} wants to restart, too`), ...giveWay(turn)]
   if (phase === 'taking' || !confirms) return []
-  // The mark may have been taken away by an operator.
+  // An operator may have removed this peer's `draining` mark.
   if (sight?.draining !== true) return giveWay(turn)
   turn.phase = 'restarting'
   turn.ranMs.begin = nowMs
@@ -172,7 +182,7 @@ function seen(
 
 function waiting(turn: Turn, sight: Sight | undefined, nowMs: number, dice: number): Effect[] {
   turn.staysDrained ??= sight && sight.draining && !turn.isLeft
-  // Left by an earlier attempt, or by an earlier command on this host.
+  // Removes a `draining` mark that an earlier attempt, or an earlier command on this host, has left.
   if (sight?.draining === true && turn.staysDrained === false) return [{ kind: 'release' }]
   if (turn.isInterrupted) return end(turn, { isInterrupted: true })
   const why = sight === undefined ? 'its peer does not answer' : reasonToWait(turn, sight, nowMs)
@@ -188,7 +198,7 @@ function waiting(turn: Turn, sight: Sight | undefined, nowMs: number, dice: numb
   return [{ kind: 'drain', attempt: ++turn.attempt }]
 }
 
-/** Why no peer of the site may restart now; undefined if this one may. */
+/** Returns why no peer of the site may restart at present, or undefined if this peer may. */
 export function reasonToWait(
   turn: Pick<Turn, 'wholeMs'>,
   { drained, obstacles, voters, votersWanted }: Sight,
@@ -293,13 +303,19 @@ export function faultOfGroup({ group, halted, stale }: GroupView): string[] {
   return stale ? [`${group} has no reachable leader`] : []
 }
 
-/** A copy that has been out of sync for longer has a fault, which waiting does not mend. */
+/**
+ * Returns whether a VM's synchronous copy will soon be in sync. A copy that has been out of sync for a long time has a
+ * fault, which waiting does not fix.
+ */
 const isCatchingUp = ({ copy, state }: VmView): boolean =>
   state === 'running' &&
   (copy?.state === 'catching-up' ||
     (copy?.state === 'out-of-sync' && copy.at !== '' && copy.since === undefined))
 
-/** A restart ends or delays a running job. A move that waits for its hour loses nothing, and another leader takes a plan over. */
+/**
+ * Returns whether a restart would end or delay the job. A move that waits for its cutover window loses nothing, and
+ * another leader takes over a plan.
+ */
 const isCutShort = ({ kind, phase, state }: JobView): boolean =>
   state === 'running' &&
   kind !== 'rebalance' &&

@@ -1,4 +1,7 @@
-/** Restarts this peer when its site can spare it: asks it what restart-turn.ts wants to know, and does what that decides. */
+/**
+ * Restarts this peer when its site can spare it. It polls the peer for the state machine in restart-turn.ts, and
+ * carries out the effects.
+ */
 import type { Clock, Dice } from '../../../protocols/clock.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
@@ -18,16 +21,16 @@ import {
 export type RestartPorts = {
   readonly clock: Clock
   readonly dice: Dice
-  /** Asks this host's peer, which is down for a while. */
+  /** Sends a request to this host's peer. Requests fail while the peer restarts. */
   ask(method: Method, params: object, done: Done<unknown>): void
-  /** Runs what restarts the peer. `why` it failed; empty if it did not. */
+  /** Runs the command that restarts the peer. `why` is its failure, or empty after success. */
   run(done: (why: string) => void): void
-  /** Remembers across a crash that the mark in the log belongs to this restart. */
+  /** Records that the `draining` mark in the mesh's log belongs to this restart, so that this is known after a crash. */
   hold(): void
   say(text: string): void
 }
 
-/** A restart of a peer takes a few seconds. */
+/** The polling interval. A restart of a peer takes a few seconds. */
 const LOOK_MS = 1_000
 const SELF = { name: 'self' }
 
@@ -36,10 +39,13 @@ export class Restart {
   readonly #turn: Turn
   readonly #done: (how: End) => void
   #isLooking = false
-  /** A mark that is set meanwhile might be taken away by it. */
+  /**
+   * Whether an undrain request is in flight. Polling pauses meanwhile, because that request could remove a newly set
+   * `draining` mark.
+   */
   #isReleasing = false
 
-  /** @param isLeft Whether `hold` was called by an earlier restart that has not ended in order. */
+  /** @param isLeft Whether an earlier restart called `hold` and did not end cleanly. */
   constructor(ports: RestartPorts, waitMs: number, isLeft: boolean, done: (how: End) => void) {
     this.#ports = ports
     this.#turn = newTurn(ports.clock.nowMs(), waitMs, isLeft)
@@ -52,7 +58,7 @@ export class Restart {
     this.#ports.clock.after(LOOK_MS, () => this.start())
   }
 
-  /** The operator does not want to wait any longer. A restart that has begun goes on. */
+  /** Stops waiting at the operator's request. A restart that has begun continues. */
   interrupt(): void {
     this.#step({ kind: 'interrupted' })
   }
@@ -86,7 +92,8 @@ export class Restart {
         )
       }
       case 'confirm':
-        // Like every command for the mesh, it first brings this peer's copy of the log up to date.
+        // The dry run serves as a read barrier: like every command for the mesh, it first brings this peer's copy of
+        // the log up to date.
         return ports.ask('peer.drain', { ...SELF, dryRun: true }, (outcome) => {
           if (outcome.ok) look(ports, (sight) => this.#seen(sight, true))
           else this.#seen(undefined, true)
@@ -108,7 +115,7 @@ export class Restart {
   }
 }
 
-/** Hosts that sleep need the upgrade too. The restart does not wait for them. */
+/** Wakes the site's sleeping hosts, because they need the upgrade too. The restart does not wait for them. */
 function wakeSite({ ask, say }: Pick<RestartPorts, 'ask' | 'say'>): void {
   ask('peer.list', {}, (outcome) => {
     const peers = outcome.ok ? (outcome.value as PeerView[]) : []
@@ -127,7 +134,7 @@ function wakeSite({ ask, say }: Pick<RestartPorts, 'ask' | 'say'>): void {
 
 const reasonIn = (outcome: Outcome<unknown>): string => (outcome.ok ? '' : describeFailure(outcome.failure))
 
-/** Undefined when the peer does not answer all questions. */
+/** Polls the state of the peer and its site. The result is undefined if any request fails. */
 export function look({ ask }: Pick<RestartPorts, 'ask'>, done: (sight: Sight | undefined) => void): void {
   const next = <T>(method: Method, params: object, use: (value: T) => void): void =>
     ask(method, params, (outcome) => (outcome.ok ? use(outcome.value as T) : done(undefined)))

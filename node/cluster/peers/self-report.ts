@@ -1,6 +1,6 @@
 /**
- * Publishes this peer's addresses, its signers and how it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
- * again until the replicated value matches.
+ * Publishes this peer's addresses, its signers and how it is metered in the mesh's state, and its host's capacity in
+ * its site's state. Each is proposed again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { QUIET, FLEETS, RUNTIMES } from '../../../protocols/features.ts'
@@ -12,7 +12,7 @@ import { PROBING } from '../../drivers/guests.ts'
 import type { BudgetReport } from '../../state/budgets.ts'
 import { isWitness } from '../../state/site.ts'
 
-/** The bound of the record. */
+/** The most addresses that a peer's record can hold. */
 export const ADDRESSES_MAX = 16
 
 export function publishPeer(
@@ -60,7 +60,8 @@ export function publishCapacity(
   const poolBytes = (disks.pools?.() ?? []).reduce((sum, { capacityBytes }) => sum + capacityBytes, 0)
   const { capacity, devices = {}, identity, labels } = config
   const record = agreement.site.state.hosts[identity.peer]
-  // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
+  // While the hypervisor is being probed, the recorded accelerator is kept. The probe usually finds the same one, so
+  // this saves a log entry.
   const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
   const driver = isWitness(capacity) ? 'none' : probed
   const named = Object.keys(devices).length > 0 &&

@@ -1,4 +1,7 @@
-/** What the updater asks its peer, which may be of any later version: whether it works, and to move its guests for a reboot. */
+/**
+ * The updater's requests to its peer, which may be of any later version: health checks, and moves of guests before and
+ * after a reboot.
+ */
 import { attempt, type Routine, sleep, waitFor } from '../../base/routine.ts'
 import type { Fault, Trial } from '../../drivers/upgrades.ts'
 import type { Answer, Method } from '../../rpc/operations.ts'
@@ -7,13 +10,13 @@ import type { RestartPorts } from './restart.ts'
 import { type Answers, faultOfGroup } from './restart-turn.ts'
 
 type Peer = Pick<RestartPorts, 'ask' | 'clock' | 'say'>
-/** `atMs`: when `status` was answered. */
+/** One poll of the peer. `atMs` is the time at which `status` was answered. */
 type Seen = Pick<Answers, 'peers' | 'status' | 'vms'> & { readonly atMs: number }
 
 const LOOK_MS = 1_000
-/** A live move with its disks, inside a site. After that the host reboots with the guest on it. */
+/** The timeout for a live move with disks inside a site. After it, the host reboots with the guest still on it. */
 const MOVE_MS = 3_600_000
-/** The peer ends the turn of a restart a few seconds after a boot. */
+/** How long to wait for the drain to end. The peer ends the drain of a restart a few seconds after a boot. */
 const RELEASE_MS = 120_000
 
 const ask = <M extends Method>(peer: Peer, method: M, params: object = {}): Routine<Answer<M>> =>
@@ -40,7 +43,10 @@ export function* observe(peer: Peer): Routine<Seen | Fault> {
 const isRunning = ({ state }: VmView): boolean => state === 'running'
 const isConnected = ({ peers }: Seen): boolean => peers.some(({ path }) => path !== null)
 
-/** What has to hold again after the switch. Guests without `autostart` are left out, because a reboot ends them. */
+/**
+ * Records the running guests and the connectivity that must be back after the upgrade. Guests without `autostart` are
+ * left out, because a reboot ends them.
+ */
 export function* snapshotOf(peer: Peer): Routine<NonNullable<Trial['before']>> {
   const seen = yield* look(peer)
   const guests: string[] = []
@@ -49,7 +55,10 @@ export function* snapshotOf(peer: Peer): Routine<NonNullable<Trial['before']>> {
   return { guests, isConnected: isConnected(seen) }
 }
 
-/** The only voter of a mesh leads it without a network too, so connections count as well. */
+/**
+ * Returns a fault if the peer has lost contact with the mesh or is not ready. Connections are checked too, because a
+ * mesh's only voter leads even without a network.
+ */
 export function contactFault(seen: Seen, before: Trial['before']): Fault | undefined {
   const [why] = seen.status.groups.filter(({ role }) => role !== 'copy').flatMap(faultOfGroup)
   if (why !== undefined) return { why, isOfContact: true }
@@ -67,7 +76,7 @@ export function guestFault({ vms }: Seen, before: Trial['before']): Fault | unde
   return down && { why: `${down.name} ran before, and is ${down.state}${down.why && `: ${down.why}`}` }
 }
 
-/** Each guest for which another host of the site has room. `remember` runs before its move. */
+/** Moves away each running guest for which another host of the site has room. `remember` runs before each move. */
 export function* moveAway(peer: Peer, remember: (vm: string) => Routine): Routine {
   const seen = yield* observe(peer)
   if ('why' in seen) return
@@ -79,7 +88,7 @@ export function* moveAway(peer: Peer, remember: (vm: string) => Routine): Routin
   }
 }
 
-/** Moves the guests back once the turn has ended. They stay away if an operator has drained this host. */
+/** Moves the guests back once the restart's drain has ended. They stay away if an operator has drained this host. */
 export function* moveHome(peer: Peer, moved: readonly string[] = []): Routine {
   const endMs = peer.clock.nowMs() + RELEASE_MS
   while (moved.length > 0 && peer.clock.nowMs() < endMs) {
@@ -96,7 +105,7 @@ export function* moveHome(peer: Peer, moved: readonly string[] = []): Routine {
   }
 }
 
-/** A move that fails leaves the guest running where it is. */
+/** Moves a VM live, and waits for the job. A move that fails leaves the guest running where it is. */
 function* move(peer: Peer, { id, name }: VmView, to: string): Routine {
   const started = yield* attempt(ask(peer, 'vm.move', { name: id, to, mode: 'live' }))
   if (!started.ok) return peer.say(`${name} cannot move to ${to}`)

@@ -1,11 +1,12 @@
 /**
- * The updater: puts this host on the release, configuration and system that its peer has prepared, and takes it back if that fails.
+ * The updater: switches this host to the release, configuration and operating system that its peer has prepared, and
+ * rolls back if that fails. One such attempt is a *trial*.
  *
  *   waiting ──its turn──▶ switching ──▶ checking ──▶ baking ──▶ passed; once the revision is stable, the peer orders `keeping`
  *                             └────────────┴───────────┴──a fault──▶ returning ──▶ returned ──▶ failed
  *
- * Invariants: each phase is on disk before it begins, and can be repeated, so a kill or a power cut only delays the trial. The way back
- * needs neither the peer nor the network.
+ * Invariants: each phase is on disk before it begins, and can be repeated, so a kill or a power cut only delays the
+ * trial. The rollback needs neither the peer nor the network.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { describeFailure } from '../../../protocols/errors.ts'
@@ -29,18 +30,24 @@ export type UpdaterPorts = Omit<RestartPorts, 'run'> & {
   readonly host: Upgrades
   /** Id of this boot of the machine. */
   readonly boot: string
-  /** Whether an earlier restart has left the mark of its `hold` in the log. */
+  /** Returns whether an earlier restart has left its `draining` mark in the mesh's log. */
   isLeft(): boolean
-  /** That mark is no longer there. */
+  /** Records that the restart's `draining` mark has been removed. */
   released(): void
 }
 
-/** Short, because the rollout may be withdrawn meanwhile. The site's leader orders the trial again. */
+/**
+ * How long to wait for this host's turn to restart. It is short, because the rollout may be withdrawn meanwhile. The
+ * site's leader orders the trial again.
+ */
 const TURN_MS = 120_000
 const LOOK_MS = 2_000
 /** The pause after a step has failed. Without it the peer would order that step again at once. */
 const RETRY_MS = 60_000
-/** A release may take the whole machine down, so that no deadline ever passes. */
+/**
+ * The most starts of the updater in one trial before it rolls back. A release may crash the whole machine, so that no
+ * deadline ever passes.
+ */
 const STARTS_MAX = 5
 /** Crashes during a bake are counted, because systemd restarts the peer long before a deadline passes. */
 const CRASHES_MAX = 2
@@ -66,7 +73,7 @@ export class Updater {
     this.#record = ports.host.read()
   }
 
-  /** Ends when there is no trial any more, or the host reboots. If it fails, it is to be run again. */
+  /** Runs the trial until it is over or the host reboots. After a failure it must be run again. */
   *run(): Routine {
     const { phase, starts = 0 } = this.#record.trial ?? {}
     if (phase !== undefined && FORWARD.includes(phase)) {
@@ -88,12 +95,15 @@ export class Updater {
     const why = yield* this.#inTurn(this.#tryInTurn())
     const { os, trial } = this.#record
     if (trial?.phase !== 'waiting') return
-    // A rollback goes ahead without a turn, because the faulty release may be what prevents one.
+    // A rollback does not need this host's turn to restart, because the faulty release may be what blocks the turn.
     if (this.#isKept(trial.to) && trial.to.os === os) yield* this.#goOn({ phase: 'returning' })
     else yield* this.#end({ note: why, trial: trial.interrupted })
   }
 
-  /** The next host of the site may begin while this one bakes. */
+  /**
+   * Switches and checks this host during its turn. The turn ends before the bake, so that the site's next host can
+   * begin.
+   */
   *#tryInTurn(): Routine {
     const before = yield* snapshotOf(this.#ports)
     yield* this.#save({ ...this.#record, trial: { ...this.#trial, phase: 'switching', before } })
@@ -115,7 +125,7 @@ export class Updater {
       const changed = yield* attempt(
         this.#changeOs(setup.os === this.#record.kept.os ? 'back' : 'try', setup.os),
       )
-      // A system that cannot go back must not keep the release from doing so.
+      // A failed rollback of the operating system must not block the rollback of the release.
       if (changed.ok || phase === 'checking') needsReboot = must(changed)
       else yield* this.#addToFault(`its system has not gone back: ${describeFailure(changed.failure)}`)
     }
@@ -137,7 +147,10 @@ export class Updater {
     yield* this.#goOn({ phase: 'baking' })
   }
 
-  /** @returns The fault that remains at the deadline. */
+  /**
+   * Waits until the peer and its guests are healthy.
+   * @returns The fault that remains at the deadline.
+   */
   *#awaitHealth({ before, deadlineMs }: Trial): Routine<Fault | undefined> {
     const { clock } = this.#ports
     for (const endMs = clock.nowMs() + deadlineMs; ; yield* sleep(LOOK_MS)) {
@@ -156,7 +169,8 @@ export class Updater {
       const seen = yield* observe(this.#ports)
       let fault: Fault | undefined = 'why' in seen ? seen : undefined
       if ('status' in seen) {
-        // Its uptime need not have fallen: a peer may end soon after it begins to answer.
+        // A crash is detected by a start time after the previous answer. The uptime need not have fallen, because a
+        // peer may crash soon after it begins to answer.
         if (seen.atMs - seen.status.uptimeMs > answeredMs) crashes++
         answeredMs = seen.atMs
         fault = contactFault(seen, before)
@@ -179,7 +193,10 @@ export class Updater {
     return this.#goOn({ fault: { why: fault ? `${fault.why}; ${more}` : more } })
   }
 
-  /** A cut link is no fault of the revision. The next trial begins only with contact, so a second loss is. */
+  /**
+   * Records the result after a rollback. A first loss of contact may be a cut link, so the revision gets another trial.
+   * That trial begins only with contact, so a second loss counts against the revision.
+   */
   *#settle(trial: Trial): Routine {
     const { fault: { isOfContact, why } = { why: '' }, moved, revision, to } = trial
     if (moved !== undefined && (yield* this.#awaitHealth(trial)) === undefined)
@@ -203,7 +220,10 @@ export class Updater {
     yield* this.#end({ note: holdsLevel ? yield* this.#inTurn(this.#control('restart-peer')) : undefined })
   }
 
-  /** @returns Why the work has not run, or failed. */
+  /**
+   * Runs `work` during this host's turn to restart.
+   * @returns Why the work has not run or has failed, or undefined after success.
+   */
   *#inTurn(work: Routine): Routine<string | undefined> {
     const ports = this.#ports
     const end = yield* suspend<End>((resume, runner) => {
@@ -211,12 +231,12 @@ export class Updater {
         runner.run(work, (outcome) => done(outcome.ok ? '' : describeFailure(outcome.failure)))
       new Restart({ ...ports, run }, TURN_MS, ports.isLeft(), resume).start()
     })
-    // Otherwise the peer takes the mark away once this process has ended.
+    // If the `draining` mark is still held, the peer removes it once this process has ended.
     if (end.holds === undefined) ports.released()
     return end.failure && describeFailure(end.failure)
   }
 
-  /** The process ends with the host. */
+  /** Reboots the host, and waits until the reboot ends this process. */
   *#reboot(): Routine {
     yield* this.#control('reboot')
     yield* poll(Infinity, () => false, RETRY_MS)
@@ -242,13 +262,19 @@ export class Updater {
     return this.#record.trial as Trial
   }
 
-  /** A full disk must not block the way back. A phase that was not saved is repeated after an interruption. */
+  /**
+   * Updates the trial and tries to save it. A failed save is ignored, because a full disk must not block the rollback.
+   * An unsaved phase is repeated after an interruption.
+   */
   *#goOn(changes: Partial<Trial>): Routine {
     this.#record = { ...this.#record, trial: { ...this.#trial, ...changes } }
     yield* attempt(this.#save(this.#record))
   }
 
-  /** Waits for room, because a repeated trial would restart the peer again. */
+  /**
+   * Saves the result of the trial, and retries while the disk is full, because a repeated trial would restart the peer
+   * again.
+   */
   *#end(result: Partial<UpgradeRecord>): Routine {
     const record = { ...this.#record, note: undefined, trial: undefined, ...result }
     while (!(yield* attempt(this.#save(record))).ok) yield* sleep(RETRY_MS)

@@ -21,10 +21,13 @@ import { decodeChange } from '../../../protocols/raft/configuration.ts'
 import type { Configuration, Entry, RaftEvent, Snapshot } from '../../../protocols/raft/types.ts'
 
 type Hooks<Command> = {
-  /** In force at the applied index. */
+  /** Returns the Raft configuration that is in force at the applied index. */
   configuration(): Configuration
   feed(event: RaftEvent): void
-  /** `applied` is undefined for Raft's own entries: a configuration change, or a leader's first entry. */
+  /**
+   * Called after each applied entry. `applied` is undefined for Raft's own entries: a configuration change, or a
+   * leader's first entry.
+   */
   applied(entry: Entry, applied: Answered<Command> | undefined): void
   halted(level: number): void
 }
@@ -32,7 +35,7 @@ type Hooks<Command> = {
 export class AppliedState<State, Command> {
   readonly #machine: Machine<State, Command>
   readonly #snapshots: Codec<Envelope<State>>
-  /** Only this class changes it. */
+  /** The group's state with its sessions, timing and feature level. Only this class may change it. */
   envelope: Envelope<State>
   /** The applied index. */
   index = 0
@@ -40,10 +43,10 @@ export class AppliedState<State, Command> {
   #snapshotIndex = 0
   readonly #known: number
   readonly #hooks: Hooks<Command>
-  /** The group's level, when this version does not know it. */
+  /** The group's feature level, if this version does not know that level and has stopped applying entries. */
   halted: number | undefined
 
-  /** `known`: the feature level of this version. */
+  /** `known` is the newest feature level that this version knows. */
   constructor(machine: Machine<State, Command>, known: number, snapshot: Snapshot, hooks: Hooks<Command>) {
     this.#hooks = hooks
     this.#machine = machine
@@ -59,10 +62,10 @@ export class AppliedState<State, Command> {
     }
   }
 
-  /** Reports what the constructor found. */
+  /** Reports the applied index to the Raft core, and a halt if the snapshot has an unknown feature level. */
   start(): void {
     if (this.halted !== undefined) this.#halt(this.halted)
-    // The core answers by handing out all entries that are known to be committed.
+    // The Raft core answers by handing out all entries that are known to be committed.
     this.#hooks.feed({ kind: 'applied', index: this.index })
   }
 
@@ -85,14 +88,20 @@ export class AppliedState<State, Command> {
     this.#compact()
   }
 
-  /** The state as a snapshot. @throws GodwitError FRAME_TOO_LARGE */
+  /**
+   * Encodes the state as a snapshot.
+   * @throws GodwitError FRAME_TOO_LARGE
+   */
   capture(): Snapshot {
     const { index } = this
     const configuration = this.#hooks.configuration()
     return { index, term: this.#term, configuration, data: this.#snapshots.encode(this.envelope) }
   }
 
-  /** Undefined when the state is too large: the log then stays uncompacted, which only slows the next start down. */
+  /**
+   * Returns a snapshot, or undefined if the state is halted or too large. The log then stays uncompacted, which only
+   * slows down the next start.
+   */
   captureIfItFits(): Snapshot | undefined {
     if (this.halted !== undefined) return undefined
     try {
@@ -104,8 +113,8 @@ export class AppliedState<State, Command> {
   }
 
   /**
-   * Why entries from another peer cannot be learned. Commands need no check, because the state machine refuses bad
-   * ones.
+   * Returns why entries from another peer must be refused, if they must. Only configuration changes are checked,
+   * because the state machine itself refuses bad commands.
    */
   refusalOf(entries: readonly Entry[]): string | undefined {
     return refusalOf(() =>
@@ -141,7 +150,7 @@ export class AppliedState<State, Command> {
     this.#hooks.halted(level)
   }
 
-  /** Passes the agreed timing to the core; the defaults apply until there is one. */
+  /** Passes the group's replicated timing to the Raft core. The defaults apply until a timing is committed. */
   #applyTiming(): void {
     const { timing } = this.envelope
     if (timing !== undefined) this.#hooks.feed({ kind: 'timing', ...timing })
@@ -160,7 +169,10 @@ export class AppliedState<State, Command> {
     this.#term = term
   }
 
-  /** @returns The level, when this version does not know it. */
+  /**
+   * Decodes a snapshot's data.
+   * @returns The state, or the snapshot's feature level if this version does not know that level.
+   */
   #decoded(data: Uint8Array): Envelope<State> | number {
     if (data.length === 0) return newEnvelope(this.#machine.empty())
     try {
@@ -172,7 +184,7 @@ export class AppliedState<State, Command> {
   }
 }
 
-/** The decoder's message, when it refuses. */
+/** Runs a decoder, and returns its error message, or undefined if it succeeds. */
 function refusalOf(decode: () => unknown): string | undefined {
   try {
     decode()

@@ -1,15 +1,15 @@
 /**
- * This peer's proposals to one group, wherever its leader is. Each is carried out at most once and gets its own answer:
- * a command keeps its (session, serial) however often it is sent, and the group answers a repeated one from memory
- * (protocols/raft/envelope.ts).
+ * Sends this peer's proposals to one group, wherever its leader is. Each proposal is carried out at most once and gets
+ * its own answer: a command keeps its (session, serial) however often it is sent, and the group answers a repeated one
+ * from memory (protocols/raft/envelope.ts).
  *
  *   no session ──open──▶ session ──attempt──▶ answered by the group; a refusal is an answer, too
  *                                     │  ▲
  *                no answer, or not carried out    again after LEADER_AGAIN_MS, and at once when the leader changes
  *                                     └──┴─▶ after PROPOSE_MS: refused when it was surely not carried out, else OUTCOME_UNKNOWN
  *
- * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/base/patience.ts), or while this peer itself stalls. If another
- * leader was elected meanwhile, that one is still asked.
+ * An attempt outlasts PROPOSE_MS while its leader shows signs of life (node/base/patience.ts), or while this peer
+ * itself stalls. If another leader was elected meanwhile, the new leader is still asked.
  *
  * Invariant: a proposal that may still be carried out is never reported as refused. So when a session has expired, only
  * commands that can be in no log are sent again in a new session.
@@ -30,20 +30,20 @@ export type Reach = (asked: Asked, timeoutMs: number, done: Done<Outcome<unknown
 
 type Session = { readonly id: number; next: number; readonly open: Set<number> }
 
-/** A request that is tried until it is answered, or its time is over. */
+/** A request that is retried until it is answered or its deadline has passed. */
 type Attempts = {
   endMs: number
-  /** `endMs` was moved for the successor of a slow leader. That happens once. */
+  /** Whether the deadline was extended to try the successor of a slow leader. It is extended only once. */
   isExtended?: true
   readonly asked: () => Asked
   readonly done: Done<Outcome<unknown>>
-  /** Why the last attempt failed that may have been carried out. */
+  /** The failure of the last attempt that may still have been carried out. */
   unknown?: Failure
-  /** Why the last attempt failed that was surely not carried out. */
+  /** The failure of the last attempt that was certainly not carried out. */
   refused?: Failure
-  /** Attempts that have not ended. */
+  /** The number of attempts that are still in flight. */
   unanswered: number
-  /** The number of the newest attempt; only its failure leads to another one. */
+  /** The number of the newest attempt. Only the failure of that attempt schedules a retry. */
   turn: number
   /** The leader to which the newest attempt went. */
   leader: PeerId
@@ -52,7 +52,7 @@ type Attempts = {
 
 type Waiting = { readonly command: Uint8Array; readonly endMs: number; readonly done: Done<unknown> }
 
-/** Failures after which the attempt is in no log for sure. After any other failure it may be in one. */
+/** The failures after which the command is certainly in no log. After any other failure it may have been appended. */
 const NOT_DONE = new Set<Failure['code']>([
   'NOT_LEADER',
   'NO_LEADER',
@@ -76,10 +76,10 @@ const AGAIN = new Set<Failure['code']>([
   'PEER_BUSY',
   'SESSION_EXPIRED',
   'OUTCOME_UNKNOWN',
-  // The log of the peer that refused may lack the entry that grants the permission.
+  // FORBIDDEN is retried, because the refusing peer's log may not yet have the entry that grants the permission.
   'FORBIDDEN',
 ])
-/** Why a dropped proposal would be dropped by every leader. */
+/** The reasons for which every leader would drop a proposal, so that a retry is useless. */
 const NEVER_TAKEN = new Set<string>(['too-large', 'change-invalid'] satisfies RefusalWhy[])
 const isNotDone = (failure: Failure): boolean =>
   NOT_DONE.has(failure.code) || (isOfDisk(failure) && failure.pending !== true)
@@ -92,7 +92,7 @@ export class ClientSession {
   readonly #group: { readonly name: string; readonly leader: PeerId }
   readonly #clock: Clock
   readonly #reach: Reach
-  /** Those that have not ended. */
+  /** The requests that are in progress. */
   readonly #attempts = new Set<Attempts>()
   #session: Session | undefined
   /** Commands that wait for a session. */
@@ -107,7 +107,7 @@ export class ClientSession {
     this.#reach = reach
   }
 
-  /** An encoded command of the group's own. */
+  /** Proposes an encoded command of the group's state machine. */
   propose(command: Uint8Array, done: Done<unknown>): void {
     const waiting = { command, endMs: this.#clock.nowMs() + PROPOSE_MS, done }
     if (this.#tasks.isStopped) return done(failed(STOPPING))
@@ -117,7 +117,7 @@ export class ClientSession {
     this.#open()
   }
 
-  /** Opens a session if there is none, so that the next command waits for its own answer alone. */
+  /** Opens a session in advance, so that the next command does not have to wait for one. */
   prepare(): void {
     if (this.#session === undefined) this.#openUntil(this.#clock.nowMs() + PROPOSE_MS)
   }
@@ -163,7 +163,10 @@ export class ClientSession {
     )
   }
 
-  /** Refuses the commands whose time is over, and tries again for the others. None of them was sent yet. */
+  /**
+   * Handles a failure to open a session. It fails the waiting commands whose deadline has passed, and retries for the
+   * rest. None of them has been sent yet.
+   */
   #notOpened(failure: Failure): void {
     const nowMs = this.#clock.nowMs()
     const isOver = ({ endMs }: Waiting): boolean => endMs <= nowMs + LEADER_AGAIN_MS || isFinal(failure)
@@ -204,14 +207,18 @@ export class ClientSession {
   }
 
   /**
-   * The state machine dropped the command, as it does until the mesh is founded, and there is time for another attempt.
+   * Returns whether the state machine dropped the command, as it does until the mesh is founded, and there is time for
+   * a retry.
    */
   #isDropped(answer: Outcome<unknown>, endMs: number): boolean {
     const isDropped = !answer.ok && answer.failure.code === 'PROPOSAL_DROPPED'
     return isDropped && !this.#tasks.isStopped && this.#clock.nowMs() + LEADER_AGAIN_MS < endMs
   }
 
-  /** Takes a new serial, because under the old one the group would repeat its answer. */
+  /**
+   * Retries a command later with a new serial number, because the group would repeat its cached answer for the old
+   * number.
+   */
   #beginLater(waiting: Waiting): void {
     this.#waiting.push(waiting)
     this.#tasks.after(LEADER_AGAIN_MS, () => this.#beginWaiting())
@@ -255,7 +262,8 @@ export class ClientSession {
       if (failure.code === 'SESSION_EXPIRED')
         return isSure ? this.#end(attempts, outcome) : this.#giveUp(attempts)
       if (turn !== attempts.turn) return
-      // Also when the time is over: a leader that steps down fails its proposals before it notes its successor.
+      // A retry is scheduled even after the deadline, so that a new leader can still be tried. A leader that steps down
+      // fails its proposals before it records its successor.
       const againMs = Math.max(0, Math.min(Math.ceil(leftMs()), LEADER_AGAIN_MS))
       attempts.timer = this.#tasks.after(againMs, () => this.#attempt(attempts))
     })
@@ -283,7 +291,10 @@ export class ClientSession {
   }
 }
 
-/** The lowest open serial: serials are ascending, and a Set keeps their order. */
+/**
+ * Returns the lowest unanswered serial number. It is the Set's first element, because serials are added in ascending
+ * order.
+ */
 function acknowledgedOf({ next, open }: Session): number {
   const [first] = open
   return first ?? next

@@ -2,7 +2,7 @@
  * Holds back messages that carry only a newer commit index, because the next entries carry it too. Without this, half
  * of the messages of a busy group would have no other content.
  *
- * Nobody waits for it: the leader answers the client itself, and followers apply at most COMMIT_WAIT_MS later.
+ * No client is delayed: the leader answers the client itself, and followers apply at most COMMIT_WAIT_MS later.
  */
 import { COMMIT_WAIT_MS } from '../../../protocols/limits.ts'
 import type { MemberId } from '../../../protocols/raft/member.ts'
@@ -15,7 +15,7 @@ type Ports = {
 
 export class CommitCoalescing {
   readonly #ports: Ports
-  /** The newest held message to each member. */
+  /** The newest delayed message to each member. */
   #held = new Map<MemberId, Message>()
 
   constructor(ports: Ports) {

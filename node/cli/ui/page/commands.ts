@@ -3,11 +3,11 @@ import { byId, fill, ROOT } from '../../../endpoints/status/page/client.ts'
 import { html, type Markup, put, shellWords } from '../../../endpoints/status/page/markup.ts'
 import { actionOf, type Order, type Report, wordsOf } from './actions.ts'
 
-/** Earlier commands leave the panel, unless they still run. */
+/** The most finished commands that the panel lists. Running commands are never removed. */
 const LISTED_MAX = 20
-/** A command redraws its line of progress with this. */
+/** The escape sequence with which a command erases its progress line before redrawing it. */
 const ERASE = '\r\u001b[K'
-/** In place of an exit status, when `godwit ui` has ended. */
+/** The pseudo exit status for a command whose connection to `godwit ui` has closed. */
 export const LOST = -1
 
 type Running = { readonly socket: WebSocket; readonly exit: Promise<number> }
@@ -18,7 +18,7 @@ export function start(order: Order, hear: (report: Extract<Report, { text: strin
   const { promise: exit, resolve } = Promise.withResolvers<number>()
   socket.addEventListener('message', (event: MessageEvent<unknown>) => {
     if (typeof event.data !== 'string') return
-    // noVNC listens on the same socket, and knows only binary frames.
+    // Text frames are hidden from noVNC, which listens on the same socket and understands only binary frames.
     event.stopImmediatePropagation()
     const report = JSON.parse(event.data) as Report
     if (report.kind === 'exit') resolve(report.code)
@@ -28,7 +28,7 @@ export function start(order: Order, hear: (report: Extract<Report, { text: strin
   return { socket, exit }
 }
 
-/** What a command prints, for one that asks nothing. */
+/** Runs a command that asks no question, and returns its exit status and output. */
 export async function outputOf(order: Order): Promise<{ code: number; out: string; err: string }> {
   const printed = { out: '', err: '', question: '' }
   const code = await start(order, ({ kind, text }) => void (printed[kind] += text)).exit
@@ -43,7 +43,10 @@ export function lineOf(order: Order): Markup {
   </div>`
 }
 
-/** Resolves with the exit status. Nothing runs before the operator has answered the action's question. */
+/**
+ * Runs an action in the panel, and resolves with its exit status. If the action has a question, the operator must
+ * confirm it first.
+ */
 export async function perform(order: Order): Promise<number> {
   const { isJob, question } = actionOf(order['action']) ?? {}
   const list = byId('commands')

@@ -1,4 +1,4 @@
-/** The form of an action that has fields, with its command line as it is typed, and the forecast of a move. */
+/** Shows the form of an action that has fields, with a live preview of its command line and the forecast of a move. */
 import { byId, fill } from '../../../endpoints/status/page/client.ts'
 import type { PageData } from '../../../endpoints/status/page/data.ts'
 import { html, type Markup, put } from '../../../endpoints/status/page/markup.ts'
@@ -21,7 +21,11 @@ const TYPING_MS = 600
 
 export const closeForm = (): void => byId('form').replaceChildren()
 
-/** @param begun The action and its subject. @param ended Gets the exit status. */
+/**
+ * Opens the form of an action.
+ * @param begun The action and its subject.
+ * @param ended Called with the command's exit status.
+ */
 export function openForm(begun: Order, data: PageData, ended: (code: number, order: Order) => void): void {
   const { fields = [], hasForecast, title } = actionOf(begun['action']) ?? {}
   const form = document.createElement('form')
@@ -49,7 +53,7 @@ export function openForm(begun: Order, data: PageData, ended: (code: number, ord
     const order = orderOf()
     form.remove()
     void perform(order).then((code) => {
-      // What was typed is there again, to be corrected.
+      // After a usage error the form is shown again with its values, so that they can be corrected.
       if (code === 2 && byId('form').childElementCount === 0) byId('form').append(form)
       ended(code, order)
     })
@@ -75,7 +79,7 @@ const fieldOf = ({ choices, hint, input, isRequired, label, name }: Field): Mark
 function valueOf(form: HTMLFormElement, { input, name }: Field): string {
   const { checked, value } = form.elements.namedItem(name) as HTMLInputElement
   if (input === 'checkbox') return checked ? 'yes' : ''
-  // The command may run in another time zone than the browser.
+  // A time is sent in UTC, because the command may run in another time zone than the browser.
   return input === 'datetime-local' && value !== ''
     ? new Date(value).toISOString().replace('.000', '')
     : value

@@ -8,7 +8,10 @@ import { closeForm, openForm } from './forms.ts'
 import { snapshotTree } from './snapshots.ts'
 import { closeViewer, drawViewerLine, openViewer } from './viewers.ts'
 
-/** A VM by its id, which outlasts a move. `last`: as it was seen last, because it is in no list for a moment of a move. */
+/**
+ * The subject of the panel. A VM is identified by its id, which survives a move. `last` is its last known state,
+ * because a moving VM is briefly in no list.
+ */
 type Chosen =
   | { readonly kind: 'vm'; readonly id: string; last: Vm | undefined }
   | { readonly kind: 'fleet'; readonly id: string }
@@ -20,13 +23,13 @@ const BUTTONS: Readonly<Record<'running' | 'off' | 'fleet', readonly ActionName[
   fleet: ['pause', 'resume', 'promote', 'rollback'],
 }
 
-/** After a list of snapshots for which a peer has not answered. */
+/** The delay before reloading a list of snapshots that is incomplete because a peer did not answer. */
 const SNAPSHOTS_AGAIN_MS = 10_000
 
 let snapshotsAgain: ReturnType<typeof setTimeout> | undefined
 let data: PageData | undefined
 let chosen: Chosen | undefined
-/** A VM that was just created. Its panel opens when the page has it. */
+/** The order that has just created a VM. The VM's panel opens when the VM appears in the page's data. */
 let awaited: Order | undefined
 
 function subject(): string {
@@ -102,9 +105,12 @@ async function drawSnapshots(): Promise<void> {
   if (isIncomplete) snapshotsAgain = setTimeout(() => void drawSnapshots(), SNAPSHOTS_AGAIN_MS)
 }
 
-/** @param snapshot The one whose button was pressed. */
+/**
+ * Starts the action whose button was pressed.
+ * @param snapshot The snapshot to which the button belongs, if any.
+ */
 function act(action: string, snapshot = ''): void {
-  // Another VM may have taken its name.
+  // A VM that is not listed takes no action, because another VM may have taken its name.
   if (chosen?.kind === 'vm' && !data?.vms.includes(chosen.last as Vm)) return
   if (['console', 'take', 'screen'].includes(action)) return openViewer(action, { name: subject, isUp })
   closeForm()
@@ -119,7 +125,7 @@ function act(action: string, snapshot = ''): void {
 
 watchers.push((now) => {
   data = now
-  // Its form needs the data, which arrives after the page.
+  // The button for a new VM appears only with the first data, because its form needs that data.
   byId('new').hidden = false
   const made = now.vms.find(
     (vm) => vm.name === awaited?.['name'] && vm.site === (awaited['site'] || now.site),

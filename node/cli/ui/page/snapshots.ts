@@ -1,4 +1,4 @@
-/** The snapshots of a VM as a tree. An only child is not indented further, so a long chain stays narrow. */
+/** Renders the snapshots of a VM as a tree. An only child is not indented further, so a long chain stays narrow. */
 import { html, type Markup, name } from '../../../endpoints/status/page/markup.ts'
 import { when } from '../../../endpoints/status/page/phrases.ts'
 import type { PointView } from '../../../rpc/operations/points.ts'
@@ -12,7 +12,8 @@ export async function snapshotTree(subject: string): Promise<Markup> {
   const children = Map.groupBy(items, ({ parent }) => (names.has(parent) ? parent : ''))
   const below = (parent: string): Markup[] => {
     const own = children.get(parent) ?? []
-    // Two holders that could not reach each other may have given one name twice.
+    // Each name is expanded only once, because two peers that could not reach each other may have given two snapshots
+    // the same name.
     children.delete(parent)
     return own.map((point) => {
       const line = html`${row(point)}${below(point.snapshot)}`
@@ -42,7 +43,7 @@ const row = ({ at, description, hasMemory, isCurrent, snapshot }: PointView): Ma
     <button type="button" data-action="revert" value="${snapshot}">Restore</button>
   </li>`
 
-/** With `-o json` a failure is the last line, as JSON. */
+/** Extracts the error message from stderr. With `-o json` the failure is the last line, as JSON. */
 function failureIn(err: string): string {
   const last = err.trim().split('\n').at(-1) ?? ''
   return last.startsWith('{') ? (JSON.parse(last) as { message: string }).message : last

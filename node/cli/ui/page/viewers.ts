@@ -1,4 +1,4 @@
-/** The serial console of a guest in xterm.js, and its screen in noVNC. Both go on when the guest moves or restarts. */
+/** Shows a guest's serial console in xterm.js, and its screen in noVNC. Both reconnect when the guest moves or restarts. */
 import type * as Fit from '@xterm/addon-fit'
 import type * as Xterm from '@xterm/xterm'
 import { byId, fill, ROOT } from '../../../endpoints/status/page/client.ts'
@@ -15,15 +15,18 @@ type Screen = EventTarget & {
 }
 type NoVnc = { default: new (target: Element, socket: WebSocket) => Screen }
 
-/** `name` has another site after a move. */
+/** The guest that a viewer shows. `name` is a function, because `site/name` changes with a move. */
 type Guest = { name(): string; isUp(): boolean }
 
-/** After the screen was lost, while the page lists the guest as up. Each attempt is a line in the journal of its host. */
+/**
+ * The retries for a lost screen, made while the page lists the guest as up. They are limited, because each attempt adds
+ * an event to the host's journal.
+ */
 const AGAIN = { pauseMs: 2_000, attemptsMax: 30 }
-/** Exit statuses after which another attempt is of no use: invalid, denied, and the end of `godwit ui`. */
+/** The exit statuses after which a retry is useless: a usage error, denied access, and the end of `godwit ui`. */
 const FINAL = new Set([2, 3, LOST])
 const KEYSYMS = { shift: 0xff_e1, enter: 0xff_0d }
-/** A guest drops keys that come faster. */
+/** The delay between typed keys. A guest drops keys that come faster. */
 const KEY_MS = 30
 
 let closing = new AbortController()
@@ -57,7 +60,7 @@ export function openViewer(action: string, guest: Guest): void {
   else void showConsole(glass, orderOf, closing.signal)
 }
 
-/** A VM has another name after a move between sites. */
+/** Updates the command line below the viewer, because a VM's `site/name` changes when it moves between sites. */
 export function drawViewerLine(subject: string): void {
   const viewer = byId('viewer')
   const line = viewer.querySelector('.command')
@@ -114,7 +117,7 @@ async function showScreen(
     void type(screen, field.value)
     field.value = ''
   })
-  // A screen that never showed is not waited for.
+  // The connection is retried only after it has succeeded once.
   let attemptsLeft = 1
   while (attemptsLeft-- > 0 && !signal.aborted) {
     const { exit, socket } = start(orderOf(), ({ text }) => void (said.textContent = text))
@@ -135,7 +138,7 @@ async function showScreen(
   }
 }
 
-/** For a guest with the keyboard layout of the United States. */
+/** Types the text and Enter on the screen. It assumes that the guest has the US keyboard layout. */
 async function type(screen: Screen, text: string): Promise<void> {
   for (const character of text) {
     const isShifted = /[A-Z~!@#$%^&*()_+{}|:"<>?]/.test(character)
