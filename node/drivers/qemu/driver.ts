@@ -1,4 +1,7 @@
-/** QEMU as a driver (node/drivers/driver.ts). In the data folder it has `machines/` (machine-folder.ts) and `disks/` (disks/disks.ts). */
+/**
+ * Assembles the QEMU driver (node/drivers/driver.ts). In the data folder it owns `machines/` (machine-folder.ts) and
+ * `disks/` (disks/disks.ts).
+ */
 import { join } from 'node:path'
 import { openMigrationStreams } from '../../../migration/live/migration-streams.ts'
 import { openBases } from '../../../storage/files/bases/bases.ts'
@@ -23,18 +26,22 @@ import { plug } from './hot-plug.ts'
 import { checkStart } from './start-check.ts'
 
 type Options = HypervisorOptions & {
-  /** `runningGuest`: of another driver that shares the disks. */
+  /**
+   * The stores and options for the disk folders. Their `runningGuest` finds the guests of another driver that shares
+   * the disks.
+   */
   readonly stores: Omit<FoldersOptions, 'folder'>
-  /** Both as in the configuration. */
+  /** The peer's listen addresses. Like `copyPorts`, they have the same form as in the configuration. */
   readonly listen: readonly string[]
   readonly copyPorts: string
 }
 type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
 
 /**
- * In two steps, so that the peer knows what QEMU can do before it connects to others.
+ * Opens the QEMU driver, and returns a function that completes it once the network exists. The two steps let the peer
+ * learn what QEMU can do before it connects to other peers.
  *
- * @param closers Gets what has to be closed, in the reverse order.
+ * @param closers Receives the cleanup functions, which the caller must run in reverse order.
  */
 export async function openQemu(
   { folder, stores, listen, copyPorts, ...options }: Options,

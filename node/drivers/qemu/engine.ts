@@ -1,6 +1,7 @@
 /**
- * Asks QEMU what a guest has, and what guests can have on this host. Both are read from a machine that QEMU has built, never from a
- * spec: QEMU drops the features that a host lacks, and the program that runs a guest may be older than the one that is installed.
+ * Asks QEMU which CPU and machine type a guest has, and which this host can offer. Both are read from a machine that
+ * QEMU has built, never from a spec: QEMU drops the features that a host lacks, and the program that runs a guest may
+ * be older than the one that is installed.
  */
 import { Duplex } from 'node:stream'
 import { z } from 'zod'
@@ -13,7 +14,7 @@ import { archOfMachine, SYSTEMS } from './architectures.ts'
 import { textOf } from '../../base/files.ts'
 import type { Arch } from '../../vm/hardware.ts'
 
-/** QEMU answers in 0.2 s on an idle host. */
+/** The timeout for probing QEMU, which answers in 0.2 s on an idle host. */
 const PLATFORM_MS = 30_000
 
 const versionSchema = z.object({
@@ -26,7 +27,7 @@ const modelsSchema = z.array(
   z.object({ name: z.string(), 'unavailable-features': z.array(z.string()).default([]) }),
 )
 
-/** Of the machine that this QEMU runs. */
+/** Returns the accelerator, version, machine type and CPU of a running QEMU. */
 export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Omit<Engine, 'cards'>>> {
   const ask = async <T>(schema: z.ZodType<T>, command: string, args = {}): Promise<T> =>
     schema.parse(await qmp.execute(command, args, timeoutMs))
@@ -45,7 +46,8 @@ export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Om
     type: 'static',
     model: { name: 'max' },
   })
-  // `max` has all features that depend on the host. Others, such as topoext, QEMU gives on every host.
+  // Only the features of the model `max` are queried, because it has all features that depend on the host. QEMU
+  // provides other features, such as topoext, on every host.
   const possible = Object.keys(most.props).filter((name) => most.props[name] === true)
   const [model, vendor, bits, ...has] = await Promise.all(
     ['type', 'vendor', 'phys-bits', ...possible].map((property) => read(cpu, property)),
@@ -61,7 +63,10 @@ export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Om
   }
 }
 
-/** Builds a machine with the best CPU of this host, which never runs. */
+/**
+ * Probes what this host can offer to guests. It has QEMU build a machine with the best possible CPU, and never runs
+ * that machine.
+ */
 export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'): Promise<Platform> {
   if (arch === 'arm64') return platformOfArm64(accelerator)
   const options = [
@@ -82,7 +87,7 @@ export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'
       driver: accelerator,
       version,
       machines: machines.map(({ name }) => name),
-      // The emulator has every address, whatever its CPU claims.
+      // The emulator supports any physical address width, whatever its CPU model reports.
       cpu: accelerator === 'kvm' ? cpu : { ...cpu, addressBits: ADDRESS_BITS_MAX },
       models: Object.fromEntries(
         models.map((each) => [each.name, [...new Set(each['unavailable-features'])]]),
@@ -93,7 +98,10 @@ export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'
   }
 }
 
-/** KVM gives a guest the very cores of its host, so their kind stands for the vendor: a running guest moves only between equal ones. */
+/**
+ * Describes the CPU of arm64 guests. KVM exposes the host's own cores, so the core type (MIDR) serves as the vendor. A
+ * running guest then moves only between hosts with the same core type.
+ */
 function cpuOfArm64(accelerator: Accelerator): Platform['cpu'] {
   const midr =
     accelerator === 'kvm' ? textOf('/sys/devices/system/cpu/cpu0/regs/identification/midr_el1') : ''
@@ -113,7 +121,10 @@ async function platformOfArm64(driver: Accelerator): Promise<Platform> {
   }
 }
 
-/** Before layout 3 a guest claims 40 bits, also on a host with 39. It cannot be using more than its host has. */
+/**
+ * Limits a guest's physical address bits to the host's. Before layout 3 a guest reports 40 bits even on a host with 39,
+ * but it cannot be using more than the host has.
+ */
 export function withReachableBits(
   engine: Required<Omit<Engine, 'cards'>>,
   host: Platform | undefined,

@@ -1,7 +1,8 @@
 /**
- * The UEFI variables and the TPM's state in the folder of a VM's disks (node/vm/firmware-state.ts).
+ * Reads and writes the UEFI variables and the TPM's state in the folder of a VM's disks (node/vm/firmware-state.ts).
  *
- * swtpm replaces its file by a rename, so the guest's user owns the folder `tpm`. Invariant: the peer follows no link in it.
+ * swtpm replaces its file by a rename, so the guest's user owns the folder `tpm`. Invariant: the peer follows no link
+ * in it.
  */
 import { constants, watch } from 'node:fs'
 import { mkdir, open, rename } from 'node:fs/promises'
@@ -13,23 +14,29 @@ import { packState, unpackState } from '../../vm/firmware-state.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 
 export const TPM_FOLDER = 'tpm'
-/** Named by swtpm. */
+/** The name that swtpm gives its state file. */
 const TPM_FILE = 'tpm2-00.permall'
-/** An empty file that says that the TPM has had a state. */
+/** An empty marker file that records that the TPM has had a state, so that a lost state is noticed. */
 const TPM_MARK = 'tpm.made'
-/** The last state that was whole, and synced. */
+/** A synced copy of the TPM's last complete state. */
 const TPM_COPY = 'tpm.synced'
 
 const UNFOLLOWED = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
-/** Called after each start: swtpm has made its state by then. @param own The folder of swtpm. */
+/**
+ * Creates the marker that the TPM has a state. Call it after each start, when swtpm has created that state.
+ * @param own The folder of swtpm.
+ */
 export async function markTpm(own: string): Promise<void> {
   const mark = join(dirname(own), TPM_MARK)
   if ((await exists(join(own, TPM_FILE))) && !(await exists(mark)))
     await writeWhole(mark, () => Promise.resolve())
 }
 
-/** swtpm syncs nothing, so a power cut could leave its file empty. @returns What ends the watch. */
+/**
+ * Syncs and copies the TPM's state whenever it changes. swtpm syncs nothing, so a power cut could leave its file empty.
+ * @returns The function that ends the watch.
+ */
 export function watchTpm(own: string): () => void {
   let last = Promise.resolve()
   let isDue = false
@@ -59,10 +66,13 @@ async function keepTpm(own: string): Promise<void> {
     await writeWhole(join(dirname(own), TPM_COPY), (copy) => copy.writeFile(state), 0o600)
 }
 
-/** Its header ends with its length. */
+/** Returns whether a TPM state is complete, by comparing its size with the length at the end of its header. */
 const isWholeTpm = (state: Buffer): boolean => state.length > 10 && state.readUInt32BE(6) === state.length
 
-/** Repairs a state that a power cut has torn. @throws GodwitError DATA_CORRUPT if it is gone. A new TPM would lack the keys of the guest's disks. */
+/**
+ * Repairs a TPM state that a power cut has torn.
+ * @throws GodwitError DATA_CORRUPT if the state is gone, because a new TPM would lack the keys of the guest's disks.
+ */
 export async function checkTpm(folder: string): Promise<void> {
   const [mark, path] = [join(folder, TPM_MARK), join(folder, TPM_FOLDER, TPM_FILE)]
   if (!(await exists(mark)) || isWholeTpm(await readStart(path, TPM_STATE_BYTES_MAX))) return
@@ -79,7 +89,7 @@ export const variablesIn = async (folder: string): Promise<Uint8Array | undefine
     tpm: await readStart(join(folder, TPM_FOLDER, TPM_FILE), TPM_STATE_BYTES_MAX),
   })
 
-/** While no guest runs. */
+/** Writes packed UEFI variables and TPM state into a VM's folder. Call it only while the guest is off. */
 export async function putVariables(folder: string, packed: Uint8Array | undefined): Promise<void> {
   if (packed === undefined) return
   const { tpm, uefi } = unpackState(packed)
@@ -96,10 +106,10 @@ async function putTpm(folder: string, tpm: Uint8Array): Promise<void> {
   await markTpm(own)
 }
 
-/** The part that firmware uses: the flash of an arm64 guest has 64 MiB. */
+/** Reads only the part of a flash file that the firmware uses, because the flash of an arm64 guest has 64 MiB. */
 export const readFlash = (path: string): Promise<Buffer> => readStart(path, UEFI_VARIABLES_BYTES_MAX)
 
-/** Empty when there is no such file. */
+/** Reads up to `bytesMax` from the start of a file. Returns an empty buffer if the file is missing. */
 async function readStart(path: string, bytesMax: number): Promise<Buffer> {
   try {
     await using file = await open(path, UNFOLLOWED)

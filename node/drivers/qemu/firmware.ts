@@ -1,12 +1,12 @@
-/** UEFI firmware on this host. */
+/** Finds the UEFI firmware that is installed on this host. */
 import { existsSync } from 'node:fs'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 
-/** The variables of one VM, beside its disks. */
+/** The file with a VM's UEFI variables, which lies beside its disks. */
 export const VARIABLES_FILE = 'uefi-variables.fd'
 
-/** `variables`: their template. */
+/** The paths of a firmware's code and of the template for its variables. */
 type Firmware = { readonly code: string; readonly variables: string }
 
 const inFolder = (folder: string, code: string, variables: string): Firmware => ({
@@ -14,7 +14,10 @@ const inFolder = (folder: string, code: string, variables: string): Firmware => 
   variables: `/usr/share/${folder}/${variables}.fd`,
 })
 
-/** As Debian and Ubuntu install it, newest layout first. Proxmox has a folder of its own. */
+/**
+ * The paths at which Debian and Ubuntu install each kind of firmware, newest layout first. Proxmox uses a folder of its
+ * own.
+ */
 const KINDS = {
   plain: [inFolder('OVMF', 'OVMF_CODE_4M', 'OVMF_VARS_4M'), inFolder('OVMF', 'OVMF_CODE', 'OVMF_VARS')],
   secure: ['OVMF', 'pve-edk2-firmware'].map((folder) =>
@@ -30,7 +33,10 @@ export const installedFirmware = ({ arch, secureBoot }: Pick<VmSpec, 'arch' | 's
     ({ code, variables }) => existsSync(code) && existsSync(variables),
   )
 
-/** @throws GodwitError TOOL_MISSING with the package that has it. */
+/**
+ * Returns the firmware that a spec needs.
+ * @throws GodwitError TOOL_MISSING, which names the package to install.
+ */
 export function requireFirmware(spec: Pick<VmSpec, 'arch' | 'secureBoot'>): Firmware {
   const [installed, isArm] = [installedFirmware(spec), spec.arch === 'arm64']
   if (installed !== undefined) return installed

@@ -1,4 +1,7 @@
-/** The port GuestPort (node/drivers/guest-port.ts) on the sockets that QEMU makes for each guest, and on its serial log. */
+/**
+ * Implements GuestPort (node/drivers/guest-port.ts) with the sockets that QEMU creates for each guest, and with the
+ * guest's serial log.
+ */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
@@ -24,15 +27,24 @@ import { connectTo } from '../common/sockets.ts'
 import { answer, idle } from '../common/waits.ts'
 import { forAgent } from './small-vm/guest-terms.ts'
 
-/** Between looks at the log of a guest without a console socket. */
+/** The interval at which the serial log is polled for a guest without a console socket. */
 const WATCH_MS = 200
-/** More was piped or pasted, and may take the guest seconds to read. */
+/**
+ * The most console input that counts as typed. More input was piped or pasted, and the guest may need seconds to read
+ * it.
+ */
 const KEYS_BYTES_MAX = 4_096
-/** How long it has for that after the last person has left. The next one waits meanwhile: QEMU takes one connection. */
+/**
+ * The time that a guest gets to read pending console input after the last user has disconnected. The next user waits
+ * meanwhile, because QEMU accepts only one connection.
+ */
 const UNREAD_MS = 10_000
-/** Between looks at a command in a guest. */
+/** The bounds of the interval at which the status of a command in a guest is polled. */
 const POLL_MS = { min: 30, max: 1_000 }
-/** Addresses are wanted at once: an agent that runs answers in a few ms. */
+/**
+ * The timeout for querying a guest's addresses. It is short because callers want them at once, and a running agent
+ * answers in a few ms.
+ */
 const ADDRESSES_MS = 1_000
 
 export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
@@ -43,7 +55,10 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
     if (guest !== undefined) return guest.agent
     throw new GodwitError({ code: 'GUEST_UNREACHABLE', vm: vm.name, what: 'agent', why: 'off' })
   }
-  /** While a guest starts it has a record and no sockets yet, like one that lacks the device. */
+  /**
+   * Waits for a start in progress, then returns the machine folder. A starting guest has a record but no sockets yet,
+   * so it would seem to lack the device.
+   */
   const started = (vm: GuestVm): Promise<MachineFolder> =>
     hypervisor.guestOf(vm.id).then(() => folderOf(vm.id))
   const consoleOf = async (vm: GuestVm): Promise<ConsoleWire> => {
@@ -75,7 +90,7 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
   }
 }
 
-/** What needs nothing of the guest's process. */
+/** Returns the operations of GuestPort that do not need the guest's process. */
 export const folderAccess = (
   folderOf: (vm: VmId) => MachineFolder,
   taps: Taps | undefined,
@@ -89,7 +104,10 @@ export const folderAccess = (
   hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),
 })
 
-/** The path of its socket. @throws GodwitError GUEST_UNREACHABLE when the guest is off, or was made without this device. */
+/**
+ * Returns the socket path of a guest's console, screen or agent.
+ * @throws GodwitError GUEST_UNREACHABLE when the guest is off, or was created without this device.
+ */
 async function deviceOf(
   folder: MachineFolder,
   { name: vm }: GuestVm,
@@ -106,14 +124,17 @@ async function deviceOf(
   })
 }
 
-/** @param shown The log as the socket would have sent it. */
+/**
+ * Connects to a guest's serial console, and includes its recent output from the log.
+ * @param shown Converts the log to the form in which the socket would have sent it.
+ */
 export async function openConsole(
   folder: MachineFolder,
   vm: GuestVm,
   shown = (log: string): string => log,
 ): Promise<ConsoleWire> {
   const socket = await connectTo(await deviceOf(folder, vm, 'console'))
-  // What the guest writes from now on waits in the socket, and is in the log as well.
+  // Output since the connection is in both the socket and the log, so the overlap is removed below.
   const recent = Buffer.from(shown((await readLog(folder, '')).text))
   const wire = wireOf(socket)
   let isFirst = true
@@ -130,21 +151,24 @@ export async function openConsole(
   }
 }
 
-/** QEMU drops what the guest has not read when the connection closes. At the end of the input it closes the connection itself. */
+/**
+ * Closes a console connection. QEMU drops input that the guest has not read when the connection closes. So after long
+ * input only the sending side is closed, and QEMU closes the connection when it reaches the end.
+ */
 function closeConsole(socket: Socket): void {
   if (socket.bytesWritten <= KEYS_BYTES_MAX) return void socket.destroy()
   socket.removeAllListeners('data').resume().end()
   setTimeout(() => socket.destroy(), UNREAD_MS).unref()
 }
 
-/** How much of the beginning of `next` is the end of `before`. */
+/** Returns the length of the longest prefix of `next` that is also a suffix of `before`. */
 function overlap(before: Uint8Array, next: Uint8Array): number {
   for (let length = Math.min(before.length, next.length); length > 0; length--)
     if (Buffer.compare(before.subarray(-length), next.subarray(0, length)) === 0) return length
   return 0
 }
 
-/** The console of a guest that can only be watched. */
+/** Returns a read-only console that follows the guest's serial log. */
 async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
   const first = await readLog(folder, '')
   const state = { isOpen: true, onClose: (): void => {} }
@@ -171,7 +195,7 @@ async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
   }
 }
 
-/** Nothing is read before there is a handler. */
+/** Wraps a socket as a `Wire`. The socket is not read until a data handler is registered. */
 function wireOf(socket: Socket): Wire {
   return {
     write: (bytes) => socket.write(Uint8Array.from(bytes)),
@@ -223,7 +247,7 @@ async function runCommand(
   throw new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` })
 }
 
-/** A program that is not there ends a command as it does in a shell. */
+/** Turns the agent's error about a missing program into exit code 127, as a shell does. Other errors are rethrown. */
 function notFound(error: unknown): CommandResult {
   const { failure } = error as GodwitError
   const why =
@@ -249,7 +273,7 @@ const addressesOfCard = (card: Card): GuestAddress[] =>
     source: 'agent',
   }))
 
-/** ARP and NDP; without iproute2 only ARP. */
+/** Returns the host's ARP and NDP entries. Without iproute2 it returns only the ARP entries. */
 async function neighbourTable(): Promise<GuestAddress[]> {
   const text = await outputOf(['ip', 'neighbour', 'show'], ADDRESSES_MS)
   const lines = text === '' ? await readFile('/proc/net/arp', 'utf8').catch(() => '') : text

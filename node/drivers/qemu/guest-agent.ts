@@ -13,15 +13,24 @@ import { qemuFailure } from '../common/failures.ts'
 import { readLines } from '../common/sockets.ts'
 import { idle, turns } from '../common/waits.ts'
 
-/** The agent cuts what a command prints at 16 MiB; twice that in base64, for output and errors. */
+/**
+ * The longest answer from the agent. The agent truncates a command's stdout and stderr at 16 MiB each, and encodes both
+ * in base64.
+ */
 const LINE_BYTES_MAX = 48 * 1024 * 1024
-/** A running agent answers within a few ms; one of a busy guest on TCG may need seconds. */
+/**
+ * The timeout for the agent's first answer. An agent normally answers within a few ms, but may need seconds in a busy
+ * guest on TCG.
+ */
 const SYNC_MS = 5_000
-/** Of a command to an agent that runs. On TCG it takes 10 s to encode 16 MiB of output. */
+/** The timeout for a command once the agent has responded. On TCG the agent takes 10 s to encode 16 MiB of output. */
 const ANSWER_MS = 60_000
-/** QEMU serves one client at a time: others get their turn when this one asks nothing. */
+/** The idle time after which the connection is closed, because QEMU serves only one client at a time. */
 const IDLE_MS = 2_000
-/** From the first byte of a late answer until its connection is closed. An answer to an earlier client may come first. */
+/**
+ * The time from the first byte of a late answer until its connection is closed. It allows for an answer to an earlier
+ * client that comes first.
+ */
 const LATE_MS = 10_000
 
 type Connection = { readonly socket: Socket; next(timeoutMs: number): Promise<Record<string, unknown>> }
@@ -30,27 +39,34 @@ export class GuestAgent {
   readonly #path: string
   readonly #vm: string
   #connection: Connection | undefined
-  /** Of a command that has timed out. The connection of the next command takes its place. */
+  /**
+   * The connection of a command that has timed out, kept open for the late answer. The next command's connection
+   * replaces it.
+   */
   #late: Socket | undefined
   readonly #inTurn = turns()
   #idle: NodeJS.Timeout | undefined
 
-  /** @param vm Name of the guest, for errors. */
+  /** @param vm The name of the guest, for error messages. */
   constructor(path: string, vm: string) {
     this.#path = path
     this.#vm = vm
   }
 
   /**
-   * Rejects with GUEST_UNREACHABLE when no agent answers, with HYPERVISOR when it refuses.
+   * Sends a command to the agent. Rejects with GUEST_UNREACHABLE if no agent answers, and with HYPERVISOR if the agent
+   * returns an error.
    *
-   * @param syncMs How long the agent may take to answer at all.
+   * @param syncMs The timeout for the agent's first answer.
    */
   execute(command: string, args: object = {}, syncMs = SYNC_MS): Promise<unknown> {
     return this.#inTurn(() => this.#execute(command, args, syncMs))
   }
 
-  /** Other commands wait until `work` has ended. Between its own the socket is free, for another process that may have to step in. */
+  /**
+   * Runs `work` while all other commands wait. The socket is released after each command of `work`, because another
+   * process may have to step in.
+   */
   alone<T>(work: (agent: Pick<GuestAgent, 'execute'>) => Promise<T>): Promise<T> {
     const execute = (command: string): Promise<unknown> =>
       this.#execute(command, {}, SYNC_MS).finally(() => this.#hangUp())
@@ -65,7 +81,7 @@ export class GuestAgent {
       const answer = await this.#connection.next(ANSWER_MS)
       const { desc } = (answer['error'] ?? {}) as { desc?: unknown }
       if (typeof desc !== 'string') return answer['return']
-      // As distributions ship it, among them RHEL.
+      // Some distributions, among them RHEL, ship the agent with commands disabled.
       if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
       throw qemuFailure(this.#vm, desc)
     } finally {
@@ -73,7 +89,7 @@ export class GuestAgent {
     }
   }
 
-  /** Takes an answer that the agent may owe to an earlier process of this peer. Nothing waits for it. */
+  /** Connects in the background to drain an answer that the agent may still owe from before the peer's restart. */
   collectAnswer(): void {
     this.execute('guest-ping', {}, 0).catch(() => {})
   }
@@ -92,7 +108,7 @@ export class GuestAgent {
   async #connect(syncMs: number): Promise<Connection> {
     this.#late?.destroy()
     const connection = this.#open()
-    // Random, because the agent may still owe the answer to a sync of an earlier process.
+    // The id is random, because the agent may still owe the answer to a sync of an earlier process.
     const id = randomInt(1, 2 ** 48)
     const sync = JSON.stringify({ execute: 'guest-sync-delimited', arguments: { id } })
     // 0xff makes the agent drop what it has of an unfinished command.
@@ -121,7 +137,7 @@ export class GuestAgent {
     const next = async (timeoutMs: number): Promise<Record<string, unknown>> => {
       const askedMs = performance.now()
       while (lines.length === 0) {
-        // A long answer may take longer, as long as more of it arrives.
+        // The timeout restarts whenever data arrives, so that a long answer does not time out.
         const leftMs = Math.max(askedMs, heardMs) + timeoutMs - performance.now()
         if (socket.destroyed || leftMs <= 0) {
           this.#awaitLateAnswer(socket)
@@ -135,7 +151,7 @@ export class GuestAgent {
     return { socket, next }
   }
 
-  /** The answer is read and discarded. */
+  /** Keeps a connection open after a timeout, so that the late answer is read and discarded. */
   #awaitLateAnswer(socket: Socket): void {
     this.#connection = undefined
     this.#late = socket.unref()
@@ -148,7 +164,10 @@ export class GuestAgent {
   }
 }
 
-/** An answer to `guest-sync-delimited` begins with 0xff, which is not UTF-8. */
+/**
+ * Parses an answer from its first `{`, because an answer to `guest-sync-delimited` begins with the byte 0xff, which is
+ * not UTF-8.
+ */
 function parse(line: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(line.slice(Math.max(0, line.indexOf('{'))))

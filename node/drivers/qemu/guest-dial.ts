@@ -1,4 +1,7 @@
-/** Opens TCP connections to a guest of this host, through a card of any kind. They end when the guest does. */
+/**
+ * Opens TCP connections to a guest of this host, through any kind of NIC. The connections are closed when the guest
+ * ends.
+ */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -11,15 +14,21 @@ import { mayBeGuest, ownAddresses, REASONS } from '../common/guest-server.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { idle, turns } from '../common/waits.ts'
 
-/** Forwards on this loopback address are this file's, so one that a killed peer has left is known. */
+/**
+ * The loopback address for temporary port forwards. Only this file uses it, so a forward left by a killed peer is
+ * recognisable.
+ */
 const LOOPBACK = '127.47.10.1'
-/** Between looks at a handshake in QEMU. */
+/** The interval at which QEMU's TCP handshake with the guest is polled. */
 const POLL_MS = 20
 
 type Dialled = { readonly sockets: Set<Socket>; hasEnded: boolean; readonly inTurn: ReturnType<typeof turns> }
 const dialled = new WeakMap<Guest, Dialled>()
 
-/** @throws GodwitError GUEST_UNREACHABLE */
+/**
+ * Connects to a TCP port of a guest.
+ * @throws GodwitError GUEST_UNREACHABLE
+ */
 export async function dialGuest(
   hypervisor: QemuHypervisor,
   { id, name }: GuestVm,
@@ -61,7 +70,10 @@ export async function dialCard(
   throw new Error('it reports an address that no guest can have')
 }
 
-/** A guest that has moved away sends no reset, so its connections would hang. */
+/**
+ * Closes the connections to a guest when it ends. A guest that has moved away sends no TCP reset, so they would hang
+ * otherwise.
+ */
 function watch(guest: Guest): Dialled {
   const state: Dialled = { sockets: new Set(), hasEnded: false, inTurn: turns() }
   dialled.set(guest, state)
@@ -82,7 +94,10 @@ async function connected(host: string, port: number, localAddress?: string): Pro
   return socket
 }
 
-/** A card of kind user is reached only by a forward. It exists until QEMU has accepted this one connection. */
+/**
+ * Connects through a user-mode NIC, which is reachable only by a port forward. The forward exists only until QEMU has
+ * accepted this connection.
+ */
 async function throughQemu(guest: Guest, state: Dialled, card: number, port: number): Promise<Socket> {
   const qmp = await guest.process.connected()
   const type = async (line: string): Promise<string> =>
@@ -101,12 +116,12 @@ async function throughQemu(guest: Guest, state: Dialled, card: number, port: num
       if (at === undefined) throw new Error(said)
       return { at, socket: await connected(LOOPBACK, at) }
     } finally {
-      // QEMU has accepted the connection when it answers this.
+      // The forward can be removed, because QEMU has accepted the connection by the time that it answers this query.
       for (const at of await forwards()) await type(`hostfwd_remove net${card} tcp:${LOOPBACK}:${at}`)
     }
   })
   try {
-    // Its own handshake with the guest follows.
+    // QEMU then performs its own TCP handshake with the guest, and this loop waits for the result.
     for (
       const untilMs = performance.now() + GUEST_DIAL_MS;
       performance.now() < untilMs;

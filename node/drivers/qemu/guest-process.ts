@@ -1,4 +1,7 @@
-/** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, knows its engine, and kills it. */
+/**
+ * Manages the QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, queries
+ * its version and CPU, and kills it.
+ */
 import { endingOnBeat } from '../../../protocols/beat.ts'
 import type { GodwitError } from '../../../protocols/errors.ts'
 import type { Engine } from '../../../protocols/move/messages.ts'
@@ -13,26 +16,38 @@ import { poll, POLL_MS, turns, waitFor } from '../common/waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
-/** So many checks in a row are left out while QEMU is connected, and neither a fence nor the owner needs them. */
+/** The most consecutive checks that are skipped while QMP is connected and neither a fence nor the owner needs a check. */
 const SKIPPED_CHECKS_MAX = 9
-/** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
+/**
+ * The time to wait for a guest's exit status. The keeper writes it right after the guest has ended, but a killed keeper
+ * never does.
+ */
 const EXIT_MS = 2_000
-/** A killed process may still have to write out memory, or wait for a disk. */
+/** The time to wait for a killed process to exit. It may still have to write out memory, or wait for a disk. */
 const KILL_MS = 30_000
-/** QEMU tells its engine in some milliseconds. One that hangs must not hold up the adoption of other guests. */
+/**
+ * The timeout for querying QEMU's version and CPU, which normally takes milliseconds. A hung QEMU must not delay the
+ * adoption of other guests.
+ */
 const ENGINE_MS = 5_000
 
-/** What does not change while the process lives. */
+/** The fields of the machine record that do not change while the process lives. */
 type Started = Pick<MachineRecord, 'confinement' | 'name' | 'qmp'>
 
 type Owner = {
-  /** Both are called at each check of the process, and do not fail. QEMU does not answer before it can open its disks. */
+  /**
+   * Runs at each check of the process before QMP is connected, because QEMU does not answer until it can open its
+   * disks. `check` runs afterwards. Neither may fail.
+   */
   beforeConnecting(): Promise<void>
   check(): Promise<void>
-  /** Whether those two would do nothing now. Without it no check is left out. */
+  /**
+   * Returns whether `beforeConnecting` and `check` currently have nothing to do. Without this method no check is
+   * skipped.
+   */
   isSettled?(): boolean
   runStateChanged(): void
-  /** The process is gone, or `close` was called. */
+  /** Is called when the process is gone, or after `close`. */
   unwatched(): void
 }
 
@@ -64,12 +79,15 @@ export class GuestProcess {
     return this.#qmp
   }
 
-  /** As of the last `readFence`. A frozen QEMU answers nothing, and carries out at its thaw what was sent to it. */
+  /**
+   * The fence state from the last `readFence`. A frozen QEMU answers nothing, but executes the commands that it was
+   * sent once it is thawed.
+   */
   get fence(): FenceState {
     return this.#fence
   }
 
-  /** Never fails. */
+  /** Reads the fence state again, and tells the owner if the guest was frozen or thawed. It never fails. */
   readFence(): Promise<void> {
     return this.#inTurn(async () => {
       const wasFrozen = this.#fence.isFrozen
@@ -84,13 +102,16 @@ export class GuestProcess {
     return this.#closed
   }
 
-  /** What runs the guest, and its CPU. A QEMU that has not told that yet is asked again; until then its guest moves only when it is off. */
+  /**
+   * The guest's QEMU version, accelerator and CPU. If they are still unknown, QEMU is asked again. Until it answers,
+   * the guest cannot move live.
+   */
   get engine(): Required<Omit<Engine, 'cards'>> | undefined {
     if (this.#engine === undefined) void this.learnEngine()
     return this.#engine
   }
 
-  /** Never fails. */
+  /** Queries QEMU for the value of `engine`. It never fails. */
   learnEngine(): Promise<void> {
     return (this.#learning ??= this.connected()
       .then(async (qmp) => void (this.#engine = await engineOf(qmp, ENGINE_MS)))
@@ -122,7 +143,8 @@ export class GuestProcess {
     const { guest } = this.#processes
     await signalProcess(guest, 'SIGKILL')
     await waitFor(`the end of ${this.#record.name}`, KILL_MS, async () => !(await isAlive(guest)))
-    // No connection closes when a guest ends that was found frozen.
+    // The watch is woken explicitly, because a guest that was found frozen has no QMP connection whose closing would
+    // wake it.
     this.#pause.abort()
   }
 
@@ -136,7 +158,7 @@ export class GuestProcess {
   async #watch(): Promise<void> {
     await this.readFence()
     while (!this.#closed && (await isAlive(this.#processes.guest))) {
-      // First, so that an end during this check cuts the pause short.
+      // The abort signal is created first, so that an exit during this check cuts the following pause short.
       const { signal } = (this.#pause = new AbortController())
       if (this.#fence.isFenced) await this.readFence()
       await this.#owner.beforeConnecting()
@@ -150,7 +172,7 @@ export class GuestProcess {
     await poll(EXIT_MS, async () => !(await isAlive(keeper)) || (await readExit(this.#folder)) !== undefined)
   }
 
-  /** Waits until the next check. The end of a connected QEMU closes its connection, so such a guest needs few. */
+  /** Waits until the next check. A connected QEMU needs few checks, because its exit closes the QMP connection. */
   #rest(pauseMs: number, signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>()
     let skipped = 0
@@ -166,7 +188,7 @@ export class GuestProcess {
     return promise.finally(() => clearTimeout(timer))
   }
 
-  /** Fails without effect while QEMU does not listen yet, or has ended. */
+  /** Tries to connect to QMP. Does nothing if QEMU does not listen yet, or has ended. */
   async #connect(): Promise<void> {
     const { qmp: path, name, confinement } = this.#record
     const qmp = await connectQmp(path, name, CHECK_MS).catch(() => undefined)

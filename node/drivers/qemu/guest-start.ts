@@ -11,7 +11,7 @@
  *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
  *
- * Invariant: when a start fails, no guest of it runs, and none will: its permit is withdrawn.
+ * Invariant: when a start fails, it leaves no guest running and cannot launch one later, because its permit is revoked.
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
@@ -47,9 +47,9 @@ import { archOf } from '../../vm/hardware.ts'
 import { checkStart } from './start-check.ts'
 import type { Devices } from './devices/on-demand.ts'
 
-/** QEMU opens its QMP socket before it initialises devices. */
+/** The timeout for a new QEMU to answer on QMP. QEMU opens that socket before it initialises its devices. */
 export const READY_MS = 15_000
-/** The keeper of a guest that has ended releases the lock within milliseconds. */
+/** The time to wait for a machine's lock. The keeper of a guest that has ended normally releases it within milliseconds. */
 export const LOCK_SECONDS = 5
 
 type StartOptions = {
@@ -57,17 +57,17 @@ type StartOptions = {
   readonly host: Probed
   readonly taps?: Taps | undefined
   readonly devices: Pick<Devices, 'check' | 'take'>
-  /** The guest was paused, or goes on. */
+  /** Is called when the guest is paused or resumed. */
   readonly onChange: (machine: Machine) => void
-  /** The move with which the guest's memory comes. Without it the guest boots. */
+  /** The id of the move that brings the guest's memory. If it is undefined, the guest boots. */
   readonly arrival: string | undefined
-  /** Called when this host cannot isolate the guest as it should: with what guests lack, and why. */
+  /** Is called when this host cannot fully isolate the guest, with the missing protection and the reason. */
   readonly onLack: (what: string, why: string) => void
 }
 
 export async function startGuest(config: QemuMachine, options: StartOptions): Promise<Guest> {
   const { folder, host, onChange, onLack, arrival: m } = options
-  // A guest that boots gets all its memory in one piece, and has all its CPUs from the start.
+  // A booting guest needs no hot-plugged devices: it gets all its memory and CPUs from the start.
   const { pluggedCpus: _cpus, pluggedMiB: _memory, ...whole } = config.spec
   const machine = m === undefined ? { ...config, spec: whole } : config
   const { vm, name, epoch } = machine
@@ -76,7 +76,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   const qemu = SYSTEMS[archOf(machine.spec)].program
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
-  // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.
+  // A live move skips this check, because its source may be another peer on the same machine. The guest runs here only
+  // after that peer has released it.
   if (m === undefined) await refuseForeignGuest(machine)
   const newest = await newestEpoch(folder)
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
@@ -92,7 +93,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
   })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
-  // Named after this start: the keeper of an earlier one may still be removing its own group.
+  // The control group's name is unique to this start, because the keeper of an earlier start may still be removing its
+  // own group.
   const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)
   const cgroup = 'folder' in group ? group.folder : ''
   if ('why' in group) onLack('guests have no control group', group.why)
@@ -119,7 +121,7 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
     const guest = new Guest({ folder, record, processes, onChange })
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) {
       await guest.link.find()
-      // The guest runs, so a full disk must not fail its start.
+      // A failure to write the TPM marker is ignored. The guest already runs, so a full disk must not fail its start.
       if (paths.tpm !== undefined) await markTpm(paths.tpm).catch(() => {})
       if (forwardsOf(machine.spec.nics).length > 0)
         await runProgram(['perl', BACKLOG, String(processes.guest.pid)]).catch(() => {})
@@ -136,8 +138,8 @@ export async function startGuest(config: QemuMachine, options: StartOptions): Pr
 }
 
 /**
- * The lock is in the data folder. If that was copied or restored from a backup, a guest that the original folder
- * started is not covered by the lock.
+ * Throws if a QEMU process on this host already runs the VM. The lock in the data folder is not enough: if the folder
+ * was copied or restored from a backup, the lock does not cover a guest started from the original folder.
  */
 export async function refuseForeignGuest({ vm, name, spec }: QemuMachine): Promise<void> {
   const pid = await findProcess(SYSTEMS[archOf(spec)].program, ['-uuid', uuidOf(vm)])

@@ -1,15 +1,19 @@
 /**
- * Traffic of guests on bridges and networks. Each such network card is a device of the host (tap) that QEMU holds open; what the host has received from it,
- * the guest has sent. QEMU does not count the traffic of its user-mode network.
+ * Measures the traffic of guests on bridges and networks. Each such NIC is a tap device that QEMU holds open, so the
+ * bytes that the host receives from the tap are the bytes that the guest has sent. QEMU does not count the traffic of
+ * its user-mode network.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import type { ProcessId } from '../../base/processes.ts'
 import type { MachineUsage } from '../guests.ts'
 
-/** Names of the devices, which are made at the start of the process. */
+/** A cache of each QEMU process's tap names. The taps are created when the process starts. */
 const devices = new WeakMap<ProcessId, readonly string[]>()
 
-/** Empty for a guest without such a card. @param counters Content of /proc/net/dev. */
+/**
+ * Returns the bytes that a guest has sent and received, or an empty object if the guest has no tap.
+ * @param counters The content of /proc/net/dev.
+ */
 export async function trafficOf(guest: ProcessId, counters: string): Promise<Partial<MachineUsage>> {
   const own = devices.get(guest) ?? (await devicesOf(guest.pid))
   devices.set(guest, own)

@@ -1,6 +1,6 @@
 /**
- * The port GuestTransfer (node/drivers/guest-transfer.ts) on QEMU's migration. transfer/outgoing.ts has the source's steps,
- * transfer/incoming.ts those of the destination; MigrationStreams carry the bytes between them.
+ * Implements GuestTransfer (node/drivers/guest-transfer.ts) with QEMU's live migration. transfer/outgoing.ts has the
+ * source's steps, and transfer/incoming.ts has the destination's steps. MigrationStreams carry the bytes between them.
  */
 import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
 import type { MemoryShares } from '../../../migration/ram/encoder.ts'
@@ -23,7 +23,7 @@ import { archOfMachine } from './architectures.ts'
 export function openGuestTransfer(
   hypervisor: QemuHypervisor,
   migrationStreams: MigrationStreams,
-  /** Where this host listens for the QEMU of a peer; undefined if it has no direct connection with it. */
+  /** Returns where this host can listen for a peer's QEMU, or undefined if there is no direct connection to that peer. */
   listeningFor: (peer: PeerId) => Promise<Listening | undefined>,
 ): GuestTransfer<DiskFile> {
   return {
@@ -37,7 +37,8 @@ export function openGuestTransfer(
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
         const arch = archOfMachine(hypervisor.engineOf(vm)?.machine)
-        // The encoder opens while the pages are read, and then reports a failure to read them.
+        // The sampling is not awaited, so that the encoder opens in parallel. The encoder then reports a failure to
+        // read the pages.
         const pages = sampleMemory(access.qmp, memoryBytes, arch)
         pages.catch(() => {})
         if (whenListed !== undefined) await new Promise<void>(whenListed)
@@ -56,7 +57,8 @@ export function openGuestTransfer(
             { m, vm: machine.vm, peer, images, bytesPerSecond },
             incoming,
           )
-          // Until then the source may ask again whether everything is here.
+          // The stream stays open until the guest is woken, because the source may ask again whether everything has
+          // arrived.
           void guest.woken.then(() => expected.close())
           void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
           return incoming.direct

@@ -1,9 +1,10 @@
 /**
- * One running guest: its state, and how it is paused, shut down and sent away. guest-process.ts watches its process. Until `ended`
- * settles the VM counts as running.
+ * Tracks the state of one running guest, and pauses it, shuts it down and hands it to a move. guest-process.ts watches
+ * its process. The VM counts as running until `ended` settles.
  *
- * Invariant: this process may die between a command to QEMU and a write of the record. So the record is written before CPUs are stopped,
- * and after they run: a guest that runs is an ordinary one whatever its record says, and any other is what its record says.
+ * Invariant: the peer may die between a command to QEMU and a write of the machine record. So the record is written
+ * before the CPUs are stopped, and after they are resumed. A guest whose CPUs run is simply running, whatever its
+ * record says. For any other guest the record is right.
  */
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -39,25 +40,31 @@ import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
 import { hasContainer } from './small-vm/guest-terms.ts'
 
-/** How often it is tried whether a guest with a full disk can go on. */
+/** The interval between attempts to resume a guest that a full disk has paused. */
 const FULL_DISK_MS = 3_000
 const MOVE = 'its move'
-/** The record of a guest that runs. */
+/** The record fields of a normally running guest, which is neither arriving nor paused. */
 const ORDINARY = { arrival: undefined, paused: undefined, isTakenBack: undefined }
 
 type GuestOptions = {
   readonly folder: MachineFolder
   readonly record: MachineRecord
   readonly processes: Processes
-  /** The guest was paused, or goes on. */
+  /** Is called when the guest is paused or resumed. */
   readonly onChange: (machine: Machine) => void
 }
 
 export type Leaving = {
   readonly qmp: Qmp
-  /** Until this an operator may pause and resume the guest. Call it before QEMU writes the last of the memory: `cont` would then succeed. */
+  /**
+   * Ends the phase in which an operator may pause and resume the moving guest. Call it before QEMU sends the last of
+   * the memory, because a `cont` after that would succeed.
+   */
   readonly seal: () => Promise<void>
-  /** After a failure: the guest is as it was before, running or paused. Only while no other host may run it. */
+  /**
+   * Returns the guest to its earlier state, running or paused, after a failed move. Call it only while no other host
+   * may run the guest.
+   */
   readonly takeBack: () => Promise<void>
   readonly ended: () => Promise<void>
   readonly free: () => void
@@ -75,26 +82,29 @@ export class Guest {
   readonly #woken = Promise.withResolvers<void>()
   #record: MachineRecord
   #state: RunState
-  /** What reads or writes the disks besides the guest. */
+  /** The operation that currently has exclusive use of the disks, such as a move or a capture. */
   #user: string | undefined
   /** Ends the capture of a recovery point. */
   #preempt: Preempt | undefined
-  /** A snapshot freezes or stops it for a moment. It is reported as it was before. */
+  /** Whether a snapshot has briefly frozen or paused the guest. The guest's earlier state is reported meanwhile. */
   #isInSnapshot = false
-  /** It is being sent to another host. */
+  /** Whether the guest is being sent to another host. */
   #isLeaving = false
-  /** It is being sent, and may still be paused and resumed. */
+  /** Whether the guest is being sent to another host, but may still be paused and resumed. */
   #isUnsealed = false
-  /** Commands that pass through other states are in progress. */
+  /** Whether commands are taking QEMU through intermediate run states, which must not be reported. */
   #isInTransit = false
-  /** For commands that change the state or the record. */
+  /** Serialises the commands that change the guest's state or record. */
   readonly #inTurn = turns()
-  /** QEMU reports a change only once, so a state that could not be read then is read again at the next check. */
+  /**
+   * Whether the last read of the run state failed. QEMU reports a change only once, so the next check reads the state
+   * again.
+   */
   #isStateUnread = false
   #triedAt = -Infinity
-  /** Its QEMU did not answer when this process found it. */
+  /** Whether `release` must be retried, because QEMU did not answer when the peer adopted the guest. */
   #isUnreleased = false
-  /** Disks that read their base from a process, until its file is complete. */
+  /** The disks that read their base over NBD until the base file is complete. */
   readonly #served: ServedDisks
   #found: Pick<Machine, 'wasStopped'> = {}
 
@@ -152,12 +162,15 @@ export class Guest {
     return this.#record
   }
 
-  /** Settles when a held guest has become an ordinary one. */
+  /** Settles when `wake` has ended the `held` state of a moved guest. */
   get woken(): Promise<void> {
     return this.#woken.promise
   }
 
-  /** Undefined when it has ended. @throws GodwitError HYPERVISOR when QEMU does not answer. */
+  /**
+   * Returns the handle through which disk operations use the guest's QEMU, or undefined if the guest has ended.
+   * @throws GodwitError HYPERVISOR when QEMU does not answer.
+   */
   async access(): Promise<RunningGuest | undefined> {
     const isReady = await this.process.isReady()
     if (this.#qmp !== undefined && isReady)
@@ -184,7 +197,10 @@ export class Guest {
     throw this.process.silent()
   }
 
-  /** As `access`, for a caller that reads the disks or changes their bitmaps. */
+  /**
+   * Works like `access`, and also reactivates the disks after a failed move. Use it to read the disks or change their
+   * bitmaps.
+   */
   async accessDisks(): Promise<RunningGuest | undefined> {
     const access = await this.access()
     if (access !== undefined && this.record.isTakenBack === true) await this.#inTurn(() => this.#activate())
@@ -195,7 +211,7 @@ export class Guest {
     const { cgroup, name } = this.record
     this.#isInSnapshot = true
     try {
-      // Commands that came before end first. Later ones end the hold.
+      // The queue lets earlier commands finish first. A later command aborts the hold.
       const qmp = await this.#inTurn(() => this.process.connected())
       return await hold(
         { name, qmp, agent: this.agent, cgroup, order: this.#holdOrder(), inTurn: this.#inTurn },
@@ -205,7 +221,7 @@ export class Guest {
     } finally {
       this.#isInSnapshot = false
       await this.#refresh()
-      // Its clock has stood still meanwhile.
+      // The guest's clock stood still while it was paused, so `announce` sets it again.
       if (turn.moment.memory || turn.moment.meet) this.#announce()
     }
   }
@@ -214,7 +230,10 @@ export class Guest {
     if (this.#qmp !== undefined && this.#state.state === 'running') announce(this.#qmp, this.agent)
   }
 
-  /** Has the guest's migration cancelled if this process dies. @returns Ends that. */
+  /**
+   * Starts a guard process that cancels the guest's migration if the peer dies. Returns the function that ends the
+   * guard.
+   */
   async guardMigration(): Promise<() => void> {
     const guard = await startGuard({ ...this.#holdOrder(), isLeaving: true }, this.record)
     return () => void guard.end('.')
@@ -233,7 +252,8 @@ export class Guest {
   }
 
   /**
-   * Until `ended` its move controls the guest, which keeps the state that it has; until `free` nothing else reads its disks.
+   * Hands the guest to an outgoing move. Until `ended` is called, the move controls the guest, whose reported state
+   * stays the same. Until `free` is called, nothing else reads the guest's disks.
    *
    * @throws GodwitError ILLEGAL_STATE, BUSY
    */
@@ -251,7 +271,8 @@ export class Guest {
       try {
         await this.#activate()
         await this.#change({ paused })
-        // Older versions of QEMU would wake it, and newer ones could not take it back (`cancelOnSuspend`).
+        // A suspended guest is sent as a paused guest. Older versions of QEMU would wake it, and newer versions could
+        // not resume it at the source (`cancelOnSuspend`).
         if (paused === 'asleep') await this.#stopCpus()
       } catch (error) {
         endWatch()
@@ -276,14 +297,14 @@ export class Guest {
     const status = await statusOf(qmp)
     if (status === 'postmigrate')
       await (paused === undefined ? qmp.execute('cont') : this.#change({ isTakenBack: true }))
-    // QEMU has ignored a `stop` that came just after its own.
+    // The guest should be paused, but QEMU ignores a `stop` that arrives just after the migration has stopped the CPUs.
     if (status === 'running' && paused !== undefined) await qmp.execute('stop')
     if (paused === undefined) announce(qmp, this.agent)
   }
 
   /**
-   * Ends a move, a wake, a capture, a hold and a command to the agent that an earlier peer has begun. For one whose QEMU does not answer, that
-   * happens when it does.
+   * Cleans up any move, wake, capture, hold or agent command that was in progress when the peer last stopped. If QEMU
+   * does not answer, the cleanup runs once it does.
    */
   async release(): Promise<void> {
     const qmp = this.process.fence.isFrozen ? undefined : this.#qmp
@@ -291,7 +312,8 @@ export class Guest {
     this.#isUnreleased = qmp === undefined
     if (qmp === undefined) return
     this.agent.collectAnswer()
-    // First: what follows would wait for a copy that hangs.
+    // The link to the synchronous copy is recovered first, because the following steps would block on a copy that
+    // hangs.
     await this.link.find()
     await continueCpus(qmp, this.#holdOrder())
     void thaw(this.agent, this.#holdOrder()).catch(() => {})
@@ -300,14 +322,15 @@ export class Guest {
     this.#found = wasStopped ? { wasStopped } : {}
     await releaseDisks(qmp)
     const hasArrived = this.record.arrival !== undefined
-    // The state in which a guest is found is no change.
+    // At adoption `describe` stores the state without reporting a change. A retry only reads the state, so that a
+    // difference is reported.
     const { state } = isLate ? await this.#readState() : await this.describe()
     await this.#inTurn(() => this.#catchUp())
     if (hasArrived && state === 'running') announce(qmp, this.agent)
     if (this.#hasDisks()) await restoreBitmaps(qmp)
   }
 
-  /** QEMU has handed over the disks of a guest that it has sent. */
+  /** Returns whether QEMU's disks are active. QEMU deactivates the disks of a guest that it has sent. */
   #hasDisks(): boolean {
     return this.#state.state !== 'held' && this.record.isTakenBack !== true
   }
@@ -326,7 +349,7 @@ export class Guest {
     this.#isStateUnread = state === undefined
     if (state === undefined) return this.#state
     if (!this.#isLeaving || state.state !== 'held') return state
-    // The guest is the source's until the transfer has ended.
+    // A leaving guest is not reported as held, because it belongs to the source until the transfer has ended.
     return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
   }
 
@@ -335,7 +358,7 @@ export class Guest {
   }
 
   /**
-   * Reports the state, and makes the write that was to follow when the CPUs began to run.
+   * Reads and reports the run state. Also updates the record, in case the write that should follow a resume was missed.
    *
    * @throws GodwitError HYPERVISOR when QEMU does not answer.
    */
@@ -363,7 +386,7 @@ export class Guest {
     }
   }
 
-  /** Devices were plugged in. */
+  /** Records the guest's new spec after devices were hot-plugged. */
   noteSpec(spec: string): Promise<Machine> {
     return this.#inTurn(async () => {
       await this.#change({ spec })
@@ -371,13 +394,16 @@ export class Guest {
     })
   }
 
-  /** Its memory and its disks are here. */
+  /** Records that the memory and the disks of an incoming guest have arrived completely. */
   async completeArrival(): Promise<void> {
     const { arrival } = this.record
     if (arrival !== undefined) await this.#change({ arrival: { ...arrival, isComplete: true } })
   }
 
-  /** The record in memory never runs ahead of the file, so a write that has failed is made again. */
+  /**
+   * Changes the machine record. The copy in memory is updated only after the file, so the next call repeats a failed
+   * write.
+   */
   async #change(change: Partial<MachineRecord>): Promise<void> {
     const record = { ...this.#record, ...change }
     if (JSON.stringify(record) === JSON.stringify(this.#record)) return
@@ -386,13 +412,14 @@ export class Guest {
     this.#record = record
   }
 
-  /** Makes a held guest an ordinary one, which runs or is paused. */
+  /** Ends the `held` state of a moved guest. Afterwards the guest runs or is paused. */
   wake(epoch: Epoch, asked?: KeptPause): Promise<Machine> {
     return this.#inTurn(async () => {
       const { state, paused: before } = await this.describe()
       const { arrival, epoch: earlier, name: vm } = this.record
       const order = compareEpochs(epoch, earlier)
-      // An earlier peer, or the call before, may have done it.
+      // A guest that is already awake under this epoch is accepted, because an earlier call may have woken it, even
+      // before a restart of the peer.
       if (state !== 'held' && order !== 0) throw wrongState(vm, state, 'woken')
       if (order < 0) throw staleEpoch(vm, earlier, epoch)
       const paused = asked ?? (before === 'asleep' ? before : undefined)
@@ -412,9 +439,11 @@ export class Guest {
   async #run(command: 'cont' | 'system_wakeup'): Promise<void> {
     const qmp = await this.process.connected()
     await qmp.execute(command)
-    // The guest runs also when the disk is full. The next command that stops it makes this write first.
+    // A failed write of the record is ignored, so that the guest runs even on a full disk. The next command that pauses
+    // the guest repeats the write first.
     await this.#change(ORDINARY).catch(() => {})
-    // Neither holds up the guest. Without the bitmaps the next capture of its disks reads more.
+    // The announcement and the restoring of the bitmaps run in the background. Without the bitmaps, the next capture
+    // only has to read more.
     announce(qmp, this.agent)
     if (this.#user === undefined) void restoreBitmaps(qmp).catch(() => {})
   }
@@ -433,7 +462,10 @@ export class Guest {
     await Promise.all([passed, qmp.execute('stop')]).finally(() => (this.#isInTransit = false))
   }
 
-  /** QEMU neither captures nor sends a guest that was taken back, until it has taken back the disks too. */
+  /**
+   * Reactivates the disks of a paused guest whose move was rolled back. Until then QEMU can neither capture nor send
+   * the guest.
+   */
   async #activate(): Promise<void> {
     if (this.record.isTakenBack !== true) return
     if ((await this.#catchUp()).state !== 'paused') return
@@ -445,7 +477,8 @@ export class Guest {
   pause(): Promise<void> {
     return this.#command(async () => {
       const { paused } = await this.#catchUp()
-      // QEMU would ignore it, and the guest would go on when there is room.
+      // QEMU would ignore the `stop` for a guest that a full disk has paused, and the guest would resume once there is
+      // space.
       if (paused === 'disk-full')
         throw wrongState(this.record.name, 'paused because its disk is full', 'paused')
       if (await this.link.isWaiting())
@@ -465,7 +498,7 @@ export class Guest {
     if ((await statusOf(qmp)) === 'suspended') await this.#run('system_wakeup')
   }
 
-  /** A paused guest starts to boot when it is resumed, one that is asleep at once. */
+  /** Resets the guest. A paused guest boots when it is resumed, and a suspended guest boots at once. */
   reset(): Promise<void> {
     return this.#command(async () => {
       if (this.#state.paused === 'asleep') await this.#resume()
@@ -474,7 +507,10 @@ export class Guest {
     })
   }
 
-  /** The new state is known, and was reported, when this resolves. */
+  /**
+   * Runs a power command in the guest's queue, and resolves once the new state has been read and reported. With
+   * `isCarried`, the command is also allowed during a move until `seal`.
+   */
   async #command(run: () => Promise<void>, isCarried = false): Promise<void> {
     if (this.#isInSnapshot) await this.#preempt?.('a command for its guest')
     return this.#inTurn(async () => {
@@ -502,7 +538,10 @@ export class Guest {
     this.#onChange(this.#machine())
   }
 
-  /** A guest that was paused by a full disk repeats the write, and is paused again if there is still no room. */
+  /**
+   * Resumes a guest that a full disk has paused. The guest repeats its write, and is paused again if there is still no
+   * space.
+   */
   async #resumeFullDisk(): Promise<void> {
     const qmp = this.#qmp
     const now = performance.now()
@@ -514,7 +553,7 @@ export class Guest {
   }
 
   async #switchToFiles(): Promise<void> {
-    // The disks of a held guest are inactive, or still written to.
+    // A held guest is skipped, because its disks are inactive or are still being written by the move.
     if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving && !this.#isInSnapshot)
       await this.#served.switch(this.#qmp)
   }
@@ -523,7 +562,7 @@ export class Guest {
   async powerOff(graceMs: number): Promise<void> {
     this.#refuseDuringMove()
     await this.#preempt?.('its shutdown')
-    // A paused guest cannot react.
+    // A paused guest is resumed first, because it could not react to the shutdown request.
     if (this.#state.state === 'paused') await this.resume().catch(() => {})
     const isDown = await shutDown(graceMs, {
       process: this.processes.guest,
@@ -546,10 +585,10 @@ export class Guest {
 }
 
 /**
- * Cancels the migration of a guest that suspends itself meanwhile; the next attempt sends it as one that is asleep. QEMU 10 aborts when a
- * guest that it has sent in its state `suspended` is to go on at the source.
+ * Cancels the migration of a guest that suspends itself meanwhile. The next attempt treats the guest as asleep from the
+ * start. QEMU 10 aborts if a guest that it has sent in the state `suspended` is resumed at the source.
  *
- * @returns Ends the watch.
+ * @returns The function that ends the watch.
  */
 function cancelOnSuspend(qmp: Qmp): () => void {
   let isSuspended = false

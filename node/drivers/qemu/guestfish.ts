@@ -1,4 +1,7 @@
-/** The shell of libguestfs, as a process that takes one command after the other. It ends at the first that fails, unless that begins with `-`. */
+/**
+ * Runs guestfish, the shell of libguestfs, and sends it one command at a time. guestfish exits at the first command
+ * that fails, unless that command begins with `-`.
+ */
 import { randomUUID } from 'node:crypto'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { programsOf, spawnTool } from '../common/tools.ts'
@@ -6,14 +9,20 @@ import { turns, within } from '../common/waits.ts'
 
 const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
 
-/** Its first start builds its VM, which takes minutes on a small host without KVM. */
+/**
+ * The timeout for one command. The first start of guestfish builds its appliance VM, which takes minutes on a small
+ * host without KVM.
+ */
 const COMMAND_MS = 600_000
-/** Of one answer: the names of a directory with a million files. */
+/** The largest output of one command, which is enough to list a directory with a million files. */
 const ANSWER_BYTES_MAX = 64 * 1024 ** 2
 
 export const hasGuestfish = (): boolean => programsOf(GUESTFISH.tool).length > 0
 
-/** One argument. Each byte is written as a number, so no name can be read as a command, an option or a pipe. */
+/**
+ * Quotes one argument for guestfish. Each byte is hex-escaped, so no name can be read as a command, an option or a
+ * pipe.
+ */
 export const quoted = (text: string | Buffer): string =>
   `"${Buffer.from(text).toString('hex').replaceAll(/../g, '\\x$&')}"`
 
@@ -22,10 +31,13 @@ export class Guestfish {
   readonly #output: AsyncIterator<Buffer>
   readonly #exited: Promise<number | null>
   readonly #inTurn = turns()
-  /** Follows each answer. No file can contain it. */
+  /** The delimiter that is echoed after each command's output. It is random, so no file can contain it. */
   readonly #end = randomUUID()
 
-  /** @throws GodwitError TOOL_MISSING */
+  /**
+   * Starts guestfish.
+   * @throws GodwitError TOOL_MISSING
+   */
   constructor(signal: AbortSignal) {
     if (!hasGuestfish()) throw new GodwitError({ code: 'TOOL_MISSING', ...GUESTFISH })
     this.#process = spawnTool(GUESTFISH.tool, ['--no-progress-bars', '--no-sync'], { signal, cwd: '/' })
@@ -34,7 +46,7 @@ export class Guestfish {
     this.#exited = new Promise((resolve) => void child.on('exit', resolve).on('error', () => resolve(null)))
   }
 
-  /** What the command prints. */
+  /** Runs a command and returns its output. */
   bytes(command: string): Promise<Buffer> {
     const read = async (): Promise<Buffer> => {
       this.#process.child.stdin.write(`${command}\necho ${this.#end}\n`)
@@ -62,7 +74,7 @@ export class Guestfish {
     return (await this.lines(command))[0] === 'true'
   }
 
-  /** Of lines as `key: value`. */
+  /** Runs a command and parses each output line as `key: value`. */
   async pairs(command: string): Promise<[string, string][]> {
     return (await this.lines(command)).map((line) => {
       const at = line.indexOf(': ')
@@ -70,7 +82,7 @@ export class Guestfish {
     })
   }
 
-  /** Passes on what the command prints, as fast as `write` takes it. No other command may follow. */
+  /** Runs a final command and streams its output, as fast as `write` accepts it. No other command may follow. */
   async last(command: string, write: (bytes: Uint8Array) => Promise<void>): Promise<void> {
     this.#process.child.stdin.end(`${command}\n`)
     const next = (): Promise<Buffer | undefined> => within('libguestfs', COMMAND_MS, () => this.#next())
@@ -78,7 +90,7 @@ export class Guestfish {
     if ((await this.#exited) !== 0) await this.#fail()
   }
 
-  /** Its VM is ended by a process that watches it. */
+  /** Kills guestfish. Its appliance VM is then ended by a process that watches guestfish. */
   async close(): Promise<void> {
     const { child } = this.#process
     child.kill('SIGKILL')

@@ -1,6 +1,7 @@
 /**
- * A process that lets a guest go on when the peer that has frozen, stopped or begun to send it is dead. hold.ts starts it, only then. A peer
- * that hangs keeps QEMU's monitor, so then it can only thaw.
+ * A program that resumes a guest after the death of the peer that has frozen it, paused it or begun to migrate it. The
+ * guard shell in hold.ts runs this program only when the peer dies or hangs. A hung peer still holds QEMU's monitor, so
+ * in that case the program can only thaw the file systems.
  */
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,9 +10,15 @@ import { continueCpus, isMarked, type Mark, type Order, thaw } from './hold-mark
 import { connectQmp } from './qmp.ts'
 import { cancelMigration } from './transfer/migration.ts'
 
-/** QEMU answers at once, unless a new peer has connected first. That one reads the mark too. */
+/**
+ * The timeout for QMP. QEMU answers at once unless a restarted peer has connected first, and that peer resumes the
+ * guest itself.
+ */
 const QMP_MS = 30_000
-/** An agent answers when its freeze has ended, for which it writes all that the guest has cached. */
+/**
+ * The time for which the thaw is retried. The agent answers only after its freeze has finished, which flushes all that
+ * the guest has cached.
+ */
 const AGENT_MS = 3_600_000
 const AGAIN_MS = 500
 
@@ -24,7 +31,7 @@ async function undo(mark: Mark, limitMs: number, work: () => Promise<unknown>): 
     await work().catch(() => sleep(AGAIN_MS))
 }
 
-// A peer that lives has the QMP connection.
+// With `late` the peer is hung but alive. It still holds the QMP connection, so the QMP steps are skipped.
 if (cause !== 'late' && order.isLeaving) {
   const qmp = await connectQmp(order.qmp, '', QMP_MS)
   await cancelMigration(qmp).finally(() => qmp.close())

@@ -1,8 +1,10 @@
 /**
- * Undoes what a snapshot does to a guest (hold.ts), when the peer that did it cannot. Each step has a file in the machine folder, written
- * before the step and deleted after it is undone. The guard (hold-guard.ts) and the peer's next process both act on these files.
+ * Undoes the freeze and the pause of a snapshot (hold.ts), even if the peer that began them has died. Each step has a
+ * marker file in the machine folder, written before the step and deleted after it is undone. The guard (hold-guard.ts)
+ * and the restarted peer both act on these files.
  *
- * Invariant: CPUs are started only by a process that has QEMU's one QMP connection and then finds the mark. So none undoes a later pause.
+ * Invariant: a process resumes the CPUs only if it holds QEMU's single QMP connection and then finds the marker. So no
+ * process undoes a later pause.
  */
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,10 +15,16 @@ import { cancelMigration } from './transfer/migration.ts'
 
 export type Mark = 'frozen' | 'stopped'
 
-/** `token`: the guest's process id and a blank, which any of its holds matches, and for one hold a random text after that. */
+/**
+ * Identifies a guest's marker files. A `token` of the guest's process id and a space matches every hold of that guest.
+ * A random suffix restricts the token to one hold.
+ */
 export type Marks = { readonly folder: string; readonly token: string }
 
-/** What the guard is started with. `isLeaving`: it guards a migration that would outlive the peer, and pause the guest in the end. */
+/**
+ * The arguments of the guard. `isLeaving` means that it guards a migration, which would outlive the peer and finally
+ * pause the guest.
+ */
 export type Order = Marks & {
   readonly pid: number
   readonly qmp: string
@@ -31,17 +39,21 @@ export const isMarked = async (marks: Marks, mark: Mark): Promise<boolean> =>
 
 export async function continueCpus(qmp: Qmp, marks: Marks): Promise<void> {
   if (!(await isMarked(marks, 'stopped'))) return
-  // Its memory may be on the way to the peer.
+  // A migration may still be saving the guest's memory to the peer.
   await cancelMigration(qmp)
   if (['paused', 'postmigrate'].includes(await statusOf(qmp))) await qmp.execute('cont')
   await rm(markPath(marks, 'stopped'), { force: true })
 }
 
-/** @returns The number of file systems that were frozen. */
+/**
+ * Thaws a guest's file systems if the marker says that a snapshot froze them. Returns the number of file systems that
+ * were frozen.
+ */
 export async function thaw(agent: Pick<GuestAgent, 'execute'>, marks: Marks): Promise<number> {
   if (!(await isMarked(marks, 'frozen'))) return 0
   const count = await agent.execute('guest-fsfreeze-thaw').then(Number, async (error: unknown) => {
-    // A thaw also fails when nothing is frozen: the freeze was refused, or Windows has ended it after 10 s. The mark can go then.
+    // A thaw also fails when nothing is frozen: the freeze was refused, or Windows has ended it after 10 s. The marker
+    // is deleted in that case too.
     if ((await agent.execute('guest-fsfreeze-status')) === 'thawed')
       await rm(markPath(marks, 'frozen'), { force: true })
     throw error

@@ -1,12 +1,14 @@
 /**
- * Holds a guest while the moment of a snapshot is fixed:
+ * Freezes or pauses a guest while the point in time of a snapshot is fixed:
  *
  *   ready ─▶ start the guard ─▶ freeze its file systems ─▶ frozen ─▶ stop its CPUs ─▶ held ─▶ the work ─▶ start the CPUs ─▶ thaw
  *
- * The CPUs are stopped only for the guest's memory, or for a moment that several VMs share; those wait for each other at each stage.
+ * The CPUs are stopped only to save the guest's memory, or for a snapshot of several VMs. Those VMs wait for each other
+ * at each stage.
  *
- * Invariant: the guest goes on, whatever becomes of this process. The guard is a shell in a session of its own, and in the guest's control
- * group. It reads a pipe from this process, and runs hold-guard.ts if that closes without a word, or stays silent.
+ * Invariant: the guest resumes, whatever becomes of this process. The guard is a shell in a session of its own, and in
+ * the guest's control group. It reads a pipe from this process, and runs hold-guard.ts if the pipe closes without a
+ * byte, or stays silent for GUARD_S.
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -26,9 +28,15 @@ import type { Qmp } from './qmp.ts'
 import { statusOf } from './run-state.ts'
 import { unlessAborted, within } from '../common/waits.ts'
 
-/** For the other VMs, at each stage after `ready`. Linux reports a task that waits for a frozen file system after 120 s. */
+/**
+ * The time to wait for the other VMs of a snapshot at each stage after `ready`. Linux reports a task as hung when it
+ * has waited 120 s for a frozen file system.
+ */
 const MEET_MS = 20_000
-/** After this the guard thaws the guest of a peer that hangs. The agent gets a minute to freeze. */
+/**
+ * The seconds after which the guard thaws the guest of a hung peer. They include the minute that the agent gets to
+ * freeze.
+ */
 const GUARD_S = 90
 
 const PROGRAM = join(import.meta.dirname, `hold-guard${extname(import.meta.filename)}`)
@@ -46,7 +54,7 @@ export type HeldGuest = {
   readonly agent: GuestAgent
   readonly cgroup: string
   readonly order: Order
-  /** Nothing else starts the CPUs meanwhile. */
+  /** Runs `work` in the guest's command queue, so that nothing else resumes the CPUs meanwhile. */
   readonly inTurn: (work: () => Promise<void>) => Promise<void>
 }
 
@@ -63,7 +71,10 @@ export async function meet({ moment, signal }: Turn, stage: Stage): Promise<void
   await (stage === 'ready' ? met() : within('the wait for the other VMs of the snapshot', MEET_MS, met))
 }
 
-/** From the stage `ready` on. `work` fixes the moment. */
+/**
+ * Runs `work`, which fixes the snapshot's point in time, while the guest is frozen or paused as required. The caller
+ * must have passed the stage `ready`.
+ */
 export async function hold(guest: HeldGuest, turn: Turn, work: () => Promise<void>): Promise<Taken> {
   const { name, qmp } = guest
   const { freeze, memory, meet: isShared } = turn.moment
@@ -90,19 +101,22 @@ export async function hold(guest: HeldGuest, turn: Turn, work: () => Promise<voi
   const guard = await startGuard(order, guest)
   try {
     if (!freezes) return await fix().then(() => ({}))
-    // A frozen agent refuses other commands, so they wait.
+    // Other commands to the agent wait, because the agent refuses them during a freeze.
     return await guest.agent.alone((agent) => whileFrozen(agent, order, fix))
   } finally {
     guard.end((await isUndone(order)) ? '.' : '')
   }
 }
 
-/** A freeze that fails leaves a snapshot as after a power cut. */
+/**
+ * Runs `fix` while the guest's file systems are frozen. If the freeze fails, `fix` still runs, and the snapshot is only
+ * crash-consistent.
+ */
 async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>): Promise<Taken> {
   let whyNotFrozen: string | undefined
   let isFrozen = false
   try {
-    // Another program has frozen it, and will thaw it.
+    // If another program has already frozen the file systems, the thaw is left to that program.
     isFrozen = (await agent.execute('guest-fsfreeze-status')) === 'frozen'
     if (!isFrozen) {
       await writeFile(markPath(order, 'frozen'), order.token)
@@ -114,7 +128,7 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
   try {
     await fix()
   } finally {
-    // The count shows that the guest was still frozen. After a failure the guard goes on trying.
+    // A positive count proves that the file systems were still frozen. If the thaw fails, the guard keeps retrying.
     const count = await thaw(agent, order).catch((error: unknown) => {
       whyNotFrozen ??= describeFailure(failureOf(error))
       return 0
@@ -127,7 +141,10 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
 
 const chardevsSchema = z.array(z.object({ label: z.string(), 'frontend-open': z.boolean() }))
 
-/** Whether a program in the guest has opened the agent's port. A question to an agent that does not run would cost a timeout. */
+/**
+ * Returns whether a program in the guest has opened the agent's port. This avoids the timeout of a request to an agent
+ * that is not running.
+ */
 export const hasAgent = async (qmp: Qmp): Promise<boolean> =>
   chardevsSchema
     .parse(await qmp.execute('query-chardev'))
@@ -136,7 +153,7 @@ export const hasAgent = async (qmp: Qmp): Promise<boolean> =>
 const isUndone = async (order: Order): Promise<boolean> =>
   !(await isMarked(order, 'frozen')) && !(await isMarked(order, 'stopped'))
 
-/** Resolves with the guard's pipe, once the end of this peer's service no longer ends it. */
+/** Starts the guard process, and resolves with its pipe once stopping the peer's service can no longer kill the guard. */
 export async function startGuard(
   order: Order,
   { cgroup, name }: Pick<HeldGuest, 'cgroup' | 'name'>,

@@ -1,8 +1,10 @@
 /**
- * What the installed QEMU can do on this host: the accelerator that runs guests (probe.ts), and what they can have (engine.ts).
+ * Tracks what the installed QEMU can do on this host: the accelerator that runs guests (probe.ts), and the CPUs and
+ * machine types that guests can have (engine.ts).
  *
- * Only KVM is final. A host that boots is busy, and QEMU or a kernel module may come later, so any other result of the probe is
- * tested again: before a guest starts, and now and then, because no VM is placed on a host without an accelerator.
+ * Only the probe result KVM is final, because a booting host is busy, and QEMU or a kernel module may appear later. Any
+ * other result is probed again before a guest starts. It is also probed periodically, because no VM is placed on a host
+ * without an accelerator.
  */
 import type { Platform } from '../../../protocols/move/messages.ts'
 import { backoffMs } from '../../base/tasks.ts'
@@ -18,19 +20,22 @@ import type { Arch } from '../../vm/hardware.ts'
 
 /** The pause between two probes doubles from `min` to `max`. */
 const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
-/** After so many probes without KVM, starts no longer wait for another: each takes a second where /dev/kvm runs no guest. */
+/**
+ * After this many probes without KVM, a guest's start does not wait for another probe. Each probe takes a second on a
+ * host whose /dev/kvm cannot run guests.
+ */
 const STARTS_WAIT_FOR = 3
-/** A peer that starts waits so long for the results, so that it does not answer the first move without them. */
+/** The time that a starting peer waits for the probe results, so that it does not answer the first move without them. */
 const OPENING_MS = 3_000
 /** How soon QEMU is asked again after it has failed to answer. */
 const ASK_AGAIN_MS = 10_000
 
 export type HostQemuOptions = {
-  /** 'auto' probes the host. Another value is used without a test. */
+  /** The accelerator to use. 'auto' probes the host, and any other value is used without a test. */
   readonly accelerator: 'auto' | Probed['accelerator']
-  /** The file in which the probe keeps its success. */
+  /** The file that caches the result of a successful probe. */
   readonly cache: string
-  /** Receives each new reason against KVM. */
+  /** Receives a message when the probe's result changes, such as the reason why KVM cannot be used. */
   readonly note: (text: string) => void
 }
 
@@ -40,7 +45,10 @@ type Reading = {
   readonly done: Promise<void>
   result?: Platform | 'failed'
 }
-/** The newest reading of each platform. It belongs to the process, as the installed QEMU does. */
+/**
+ * The latest query of QEMU's capabilities for each architecture. The cache is global, because the whole process uses
+ * the same installed QEMU.
+ */
 const readings: Partial<Record<Arch, Reading>> = {}
 
 export class HostQemu {
@@ -68,7 +76,10 @@ export class HostQemu {
     return this.#options.accelerator === 'auto'
   }
 
-  /** Undefined without an accelerator, and until QEMU has answered. */
+  /**
+   * Returns the CPUs and machine types that QEMU offers for an architecture. Returns undefined without an accelerator,
+   * or until QEMU has answered.
+   */
   platform(arch: Arch = 'x86-64'): Platform | undefined {
     const result = this.#read(arch)?.result
     return result === 'failed' ? undefined : result
@@ -88,7 +99,11 @@ export class HostQemu {
     return this.#probed
   }
 
-  /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */
+  /**
+   * Returns the accelerator for a guest that is about to start, after another probe if that may help.
+   * @param isArriving Whether the guest arrives by a live move. Such a guest was promised this host's current
+   * accelerator.
+   */
   async forStart(isArriving: boolean, arch: Arch = 'x86-64'): Promise<Probed> {
     await this.#probing
     const isWorthIt = this.accelerator === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
@@ -128,7 +143,10 @@ export class HostQemu {
     this.#timer = setTimeout(() => void this.#probe(), pauseMs).unref()
   }
 
-  /** Begins another reading when the accelerator has changed, or QEMU was upgraded. */
+  /**
+   * Returns the cached query of QEMU's capabilities. A new query begins if the accelerator has changed, QEMU was
+   * upgraded, or a failed query is due for a retry.
+   */
   #read(arch: Arch): Reading | undefined {
     const [accelerator, program] = [this.#acceleratorOf(arch), identityOf(SYSTEMS[arch].program)]
     if (accelerator === 'none' || program === undefined) return undefined
@@ -147,10 +165,10 @@ export class HostQemu {
 function beginReading(accelerator: Accelerator, arch: Arch, of: string): Reading {
   const done = platformOf(accelerator, arch).then(
     (platform) => void (begun.result = platform),
-    // A start has the same failure, and reports it.
+    // The error is dropped, because the start of a guest fails in the same way and reports it.
     () => void (begun.result = 'failed'),
   )
-  // The first start may be that of a failover, which should not wait for this probe.
+  // io_uring is probed in advance. The first start may be a failover, which should not wait for that probe.
   void done.then(() => hasIoUring(SYSTEMS[arch].program))
   const begun: Reading = { of, atMs: performance.now(), done }
   return begun

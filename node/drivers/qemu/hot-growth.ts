@@ -1,4 +1,7 @@
-/** Gives a running guest more CPUs and memory (node/vm/growth.ts), as layouts/four.ts would have them. Each step may be repeated. */
+/**
+ * Hot-plugs CPUs and memory into a running guest (node/vm/growth.ts), in the arrangement of layouts/four.ts. Each step
+ * is idempotent.
+ */
 import { z } from 'zod'
 import type { VmSpec } from '../../vm/spec.ts'
 import { qemuFailure } from '../common/failures.ts'
@@ -6,7 +9,7 @@ import { poll } from '../common/waits.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import type { Qmp } from './qmp.ts'
 
-/** For the guest's kernel to find what was plugged in. */
+/** The time that the guest's kernel gets to detect hot-plugged CPUs. */
 const NOTICE_MS = 5_000
 const MIB = 1024 ** 2
 
@@ -19,13 +22,14 @@ const units = z.array(z.looseObject({ online: z.boolean() }))
 export async function grow(qmp: Qmp, { cpus, name, pluggedMiB = [] }: VmSpec): Promise<void> {
   const all = sockets.parse(await qmp.execute('query-hotpluggable-cpus'))
   const present = modules.parse(await qmp.execute('query-memory-devices'))
-  // The peer has died in an earlier growth, and the spec has changed since.
+  // The plugged devices can contradict the spec if the peer died during an earlier hot-plug, and the spec has changed
+  // since.
   if (
     present.some(({ data }) => data.size !== (pluggedMiB[data.slot] ?? 0) * MIB) ||
     all.filter((each) => each['qom-path']).length > cpus
   )
     throw qemuFailure(name, 'it has got other CPUs or memory in an interrupted change; restart it')
-  // In the order of a machine that starts with them.
+  // The CPUs are plugged in the order that a machine has when it starts with them.
   const wanted = all
     .toSorted((a, b) => Number(a.props['core-id']) - Number(b.props['core-id']))
     .slice(0, cpus)
@@ -40,7 +44,10 @@ export async function grow(qmp: Qmp, { cpus, name, pluggedMiB = [] }: VmSpec): P
   }
 }
 
-/** Debian leaves new CPUs offline. A guest without an agent needs a rule of its own for that. */
+/**
+ * Has the guest agent bring hot-plugged CPUs and memory online, because Debian leaves new CPUs offline. A guest without
+ * an agent needs its own rule for that.
+ */
 export async function bringOnline(
   agent: Pick<GuestAgent, 'execute'>,
   { cpus, pluggedMiB }: VmSpec,

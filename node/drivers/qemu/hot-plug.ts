@@ -1,10 +1,10 @@
 /**
- * Gives a running guest larger disks, other discs, and more disks, network cards, CPUs and memory (node/vm/plugging.ts).
+ * Gives a running guest larger disks, other CD-ROM media, and more disks, NICs, CPUs and memory (node/vm/plugging.ts).
  *
  *   QEMU opens or grows the disk ─▶ disks.json ─▶ QEMU shows the device to the guest ─▶ machine.json gets the spec
  *
- * Each step may be repeated, so a second call completes one that a crash has ended. Until then the guest has written only to disks that
- * disks.json names, and a capture goes by the size that QEMU reports.
+ * Each step may be repeated, so a second call completes a change that a crash has interrupted. Until then the guest has
+ * written only to disks that disks.json names, and a capture goes by the size that QEMU reports.
  */
 import { basename, join } from 'node:path'
 import { z } from 'zod'
@@ -60,7 +60,7 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
   }
 }
 
-/** Undefined for a disk that is no disc. */
+/** Returns the id of the CD-ROM drive for a disk slot, or undefined if the slot is not a CD-ROM. */
 function driveOf({ spec }: Plugs, slot: number): string | undefined {
   if (diskIn(spec, slot)?.media !== 'cdrom') return undefined
   const discs = slotted(spec).filter(({ media }) => media === 'cdrom')
@@ -79,7 +79,8 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
 
     async replace(slot, path, base) {
       const nodes = (await nodesOf(qmp)).map((each) => each['node-name'])
-      // disks/files/served-disks.ts would put the old base under the new disk.
+      // A disk whose base is still served cannot be replaced, because disks/files/served-disks.ts would put the old
+      // base under the new disk.
       if (nodes.includes(`disk${slot}-served`))
         throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
       const id = driveOf(plugs, slot)
@@ -106,14 +107,17 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
 async function insertDisc(qmp: Qmp, id: string, slot: number): Promise<void> {
   const drive = drives.parse(await qmp.execute('query-block')).find(({ qdev }) => qdev === id)
   if (drive?.inserted === undefined) {
-    // The guest may have closed it.
+    // The tray is opened again, because the guest may have closed it.
     await qmp.execute('blockdev-open-tray', { id, force: true })
     await qmp.execute('blockdev-insert-medium', { id, 'node-name': `disk${slot}` })
   }
   await qmp.execute('blockdev-close-tray', { id })
 }
 
-/** As layouts/buses.ts has it. It gets its place in the boot order at the next start. */
+/**
+ * Returns the device options of a hot-plugged disk, matching layouts/buses.ts. The disk joins the boot order at the
+ * next start.
+ */
 const diskOptions = (slot: number): object => ({
   id: `virtio-disk${slot}`,
   serial: `disk${slot}`,
@@ -142,7 +146,8 @@ async function addCard(qmp: Qmp, vm: VmId, { spec }: Plugs, index: number): Prom
   if (nic === undefined) return
   const id = `net${index}`
   await qmp.execute('netdev_del', { id }).catch(() => {})
-  // QMP has other names and types for the options of the command line.
+  // The human monitor is used because it accepts the command line's syntax. QMP has other names and types for these
+  // options.
   const [, options] = netdev(nic, index, {}, spec.machine)
   const said = await qmp.execute('human-monitor-command', { 'command-line': `netdev_add ${options}` })
   if (said !== '') throw new GodwitError({ code: 'HYPERVISOR', vm: spec.name, why: String(said).trim() })

@@ -1,13 +1,13 @@
 /**
- * QEMU's guests (node/drivers/guests.ts). Each guest has a keeper process (keeper.sh), so it survives the
- * end or crash of this process; `inspect` finds it again:
+ * Implements the guest interface (node/drivers/guests.ts) for QEMU. Each guest has a keeper process (keeper.sh), so it
+ * survives the end or crash of this process; `inspect` finds it again:
  *
  *   not running ──start (guest-start.ts)──▶ running ──its process ends──▶ `exited` is sent ──▶ not running
  *                                            ▲   │
  *                                     inspect │   ▼ this process ends
  *                                          not watched ──its process ends──▶ the next `inspect` sends `exited`
  *
- * A guest that comes from another host while it runs there is not reported before all of it is here:
+ * A guest that arrives by a live move is not reported until its memory and disks are complete:
  *
  *   not running ──receive──▶ waiting ──arrived──▶ held ──wake──▶ running or paused
  *        ▲──── failure, kill ────┘
@@ -66,24 +66,31 @@ import { failureIn } from './small-vm/guest-terms.ts'
 import { devicesOnDemand, type Devices } from './devices/on-demand.ts'
 import type { NamedDevices } from '../../base/config/device-address.ts'
 
-/** A running guest answers at once. One whose QEMU hangs must not delay the others. */
+/**
+ * The time that QEMU gets to answer when its guest is adopted. A healthy QEMU answers at once, and a hung QEMU must not
+ * delay the other guests.
+ */
 const ADOPT_MS = 3_000
 /**
- * Guests boot a few at a time: a hundred QEMUs that start together starve each other and the peer. A start takes a third of a second of CPU.
- * One that takes longer than `turnMs` waits for something else, such as a mount, and holds up no other.
+ * Limits how many guests boot at once, because a hundred QEMUs that start together starve each other and the peer. A
+ * start takes a third of a second of CPU time. A start that exceeds `turnMs` is waiting for something else, such as a
+ * mount, and stops counting against the limit.
  */
 const STARTS = { atOnce: Math.max(2, availableParallelism()), turnMs: 1_000 }
 
 export type HypervisorOptions = {
-  /** Contains the machine folders (machine-folder.ts); created when it does not exist. */
+  /** The folder that contains the machine folders (machine-folder.ts). It is created if it is missing. */
   readonly folder: string
-  /** 'auto' probes the host. Another value is used without a test; 'none' starts no guests. */
+  /**
+   * The accelerator to use. 'auto' probes the host, and any other value is used without a test. With 'none' no guest
+   * starts.
+   */
   readonly accelerator?: 'auto' | Accelerator | 'none'
   /** Receives reasons why guests run slowly or without isolation, for the journal. */
   readonly note?: (text: string) => void
-  /** Without them no guest goes on from the memory of a snapshot. */
+  /** The chunk and manifest stores. Without them no guest can resume from a snapshot's memory. */
   readonly stores?: Stores
-  /** Without them no guest has a card on a network. */
+  /** The provider of tap devices. Without it no guest can have a NIC on a Godwit network. */
   readonly taps?: Taps
   readonly devices?: NamedDevices
   readonly starts?: Starts
@@ -91,7 +98,7 @@ export type HypervisorOptions = {
 
 type WaitingGuest = {
   readonly guest: Guest
-  /** Everything is here: from now on the guest is reported, as held. */
+  /** Declares that the guest's memory and disks have arrived. From then on the guest is reported, in the state `held`. */
   readonly arrived: () => Promise<void>
 }
 
@@ -117,11 +124,11 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly #handlers: ((event: MachineEvent) => void)[] = []
   readonly #note: (text: string) => void
   readonly #running = new Map<VmId, Guest>()
-  /** Machines that wait for a guest's memory. */
+  /** The QEMU processes that wait for the memory of an incoming guest. */
   readonly #waiting = new Map<VmId, { readonly guest: Guest; readonly ended: Promise<void> }>()
-  /** VMs that are being started, adopted or forgotten, with which of these it is. */
+  /** The operation in progress on each VM, such as a start or an adoption. */
   readonly #busy = new Map<VmId, string>()
-  /** What guests lack on this host is noted once. */
+  /** The problems that have been reported already, so that each is reported only once. */
   readonly #lacks = new Set<string>()
   readonly #paced = pacedTurns(STARTS.atOnce, STARTS.turnMs)
   #closed = false
@@ -175,7 +182,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const vms = (await readdir(this.#root)).filter(isVmId).sort()
     for (const vm of vms) {
       if (this.#running.has(vm) || this.#waiting.has(vm) || this.#busy.has(vm)) continue
-      // One failure must not hide the other guests. The lock prevents a second start of this one.
+      // A failed adoption must not hide the other guests. The VM's lock prevents a second start of its guest.
       await this.#exclusively(vm, 'adoption', () => this.#adopt(vm)).catch((error: unknown) => {
         const why = (error as Error).message
         this.#noteLack(`${vm} cannot be adopted`, why)
@@ -197,7 +204,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
         `its QEMU runs as process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
       )
     }
-    // The keeper holds the lock before it writes the processes down.
+    // A start may still be in progress, because the keeper takes the lock before it records the process ids.
     await waitFor(`the start of ${record.name}`, READY_MS, async () => {
       processes ??= await readProcesses(folder)
       return processes !== undefined || revokePermit(folder, 0)
@@ -206,7 +213,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     if (processes === undefined)
       return hasArrived ? this.#reportExit(folder, record) : this.#forgetArrival(folder)
     const guest = new Guest({ folder, record, processes, onChange: this.#changed })
-    // Nothing brings the rest of its memory.
+    // A guest that has arrived only partly is killed, because the rest of its memory will never come.
     if (!hasArrived) {
       await guest.process.kill()
       await guest.ended
@@ -234,7 +241,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     })
   }
 
-  /** Undefined if the guest is to boot. */
+  /** Resumes a guest from a snapshot's saved memory. Returns undefined if the guest should boot instead. */
   async #resume(machine: QemuMachine): Promise<Guest | undefined> {
     const image = await expectedMemory(this.folderOf(machine.vm), machine)
     if (image === undefined || this.#stores === undefined) return undefined
@@ -270,7 +277,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
     return guest
   }
 
-  /** As in the port GuestTransfer. */
+  /**
+   * Implements `GuestTransfer.engine`. Returns the QEMU version, accelerator and CPU of a running guest, or only the
+   * host's version and accelerator if no guest runs.
+   */
   engineOf(vm: VmId): Engine | undefined {
     const guest = this.#running.get(vm)
     const engine = guest?.process.engine
@@ -283,7 +293,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
     return this.#running.get(vm)?.record.cards
   }
 
-  /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
+  /**
+   * Starts a QEMU that waits for the guest's memory from the move `m`. An earlier incoming guest of this VM that was
+   * never woken is killed first.
+   */
   async receive(machine: QemuMachine, m: string): Promise<WaitingGuest> {
     const { vm, name } = machine
     const earlier = await this.guestOf(vm)
@@ -294,7 +307,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     return this.#exclusively(vm, 'arrival', async () => {
       const guest = await this.#start(machine, m)
       const ended = guest.ended.then(async () => {
-        // One that has arrived is watched like others.
+        // Once the guest has arrived, `#watch` handles its exit instead.
         if (this.#waiting.get(vm)?.guest !== guest) return
         await this.#forgetArrival(guest.folder)
         this.#waiting.delete(vm)
@@ -319,7 +332,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     await waiting?.ended
   }
 
-  /** A guest that never arrived was never reported either. */
+  /** Cleans up after a guest that never arrived. No `exited` event is sent, because the guest was never reported. */
   async #forgetArrival(folder: MachineFolder): Promise<void> {
     void removeGroup((await readRecord(folder))?.cgroup ?? '')
     await this.devices.release(folder)
@@ -355,11 +368,14 @@ export class QemuHypervisor implements Guests<DiskFile> {
     answer(woken, done)
   }
 
-  /** The QEMU of a VM, for reading its disks; undefined when no guest runs. */
+  /** Returns the handle for reading a VM's disks through its QEMU, or undefined if no guest runs. */
   readonly runningGuest = async (vm: VmId): Promise<RunningGuest | undefined> =>
     (await this.guestOf(vm))?.accessDisks()
 
-  /** @throws GodwitError ILLEGAL_STATE when no guest runs. */
+  /**
+   * Returns a VM's running guest.
+   * @throws GodwitError ILLEGAL_STATE when no guest runs.
+   */
   async needed(vm: VmId, wanted: string): Promise<Guest> {
     const guest = await this.guestOf(vm)
     if (guest === undefined) throw wrongState(vm, 'stopped', wanted)
@@ -372,12 +388,15 @@ export class QemuHypervisor implements Guests<DiskFile> {
     for (const handler of this.#handlers) handler(event)
   }
 
-  /** The running guest, if this process has started or found it. */
+  /** Returns a VM's running guest, if this process has started or adopted it. */
   watched(vm: VmId): Guest | undefined {
     return this.#running.get(vm)
   }
 
-  /** The running guest, after a start in progress has ended; each start has a timeout. */
+  /**
+   * Returns a VM's running guest, after waiting for any start in progress. The wait is bounded, because each start has
+   * a timeout.
+   */
   async guestOf(vm: VmId): Promise<Guest | undefined> {
     while (this.#busy.has(vm)) await sleep(POLL_MS)
     return this.#running.get(vm)
@@ -420,7 +439,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     }
     close()
     while (this.#busy.size > 0) await sleep(POLL_MS)
-    // A start that was in progress has added its guest meanwhile.
+    // The guests are closed again, because a start that was in progress may have added its guest meanwhile.
     close()
     await probed
   }
@@ -431,7 +450,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     this.#running.set(vm, guest)
     void guest.ended.then(async () => {
       if (this.#closed) return
-      // Its epoch may have changed since: a held guest is woken under a newer one.
+      // The record is read at the time of the exit, because a held guest gets a newer epoch when it is woken.
       await this.#reportExit(guest.folder, guest.record).catch((error: unknown) =>
         this.#note(`${name}: ${(error as Error).message}`),
       )
@@ -439,7 +458,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     })
   }
 
-  /** Only for a guest whose process is certainly gone. */
+  /** Cleans up after a guest and sends `exited`. Call it only when the guest's process is certainly gone. */
   async #reportExit(folder: MachineFolder, record: MachineRecord): Promise<void> {
     const status = await readExit(folder)
     const why = exitReason(status, status === 0 && (await wasTerminated(folder)))
@@ -451,7 +470,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     this.#send({ kind: 'exited', vm, epoch, why, ...(detail && { why: 'crashed', detail }) })
   }
 
-  /** Fails with BUSY when another operation on the VM is in progress. */
+  /** Runs `work` as the only operation on a VM. Fails with BUSY if another operation is in progress. */
   async #exclusively<T>(vm: VmId, operation: string, work: () => Promise<T>): Promise<T> {
     const other = this.#busy.get(vm)
     if (other !== undefined) throw new GodwitError({ code: 'BUSY', vm, by: `its ${other}` })
@@ -465,8 +484,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
 }
 
 /**
- * From QEMU's exit status as a shell counts it: 0 after a shutdown or SIGTERM, 128 + 9 after SIGKILL. There is none when
- * the keeper was killed, which kills the guest.
+ * Classifies QEMU's exit status as a shell reports it: 0 after a shutdown or SIGTERM, and 128 + 9 after SIGKILL. The
+ * status is missing if the keeper was killed, which also kills the guest.
  */
 const exitReason = (status: number | undefined, isTerminated: boolean): 'shutdown' | 'killed' | 'crashed' => {
   if (status === 0) return isTerminated ? 'killed' : 'shutdown'

@@ -1,8 +1,8 @@
 /**
  * Reads image files, block devices and NBD exports for import (port: storage/images/image-reader.ts). qemu-nbd opens a
  * file in the given format only, and never follows a backing file: an image from outside must not name other files of
- * this host. It reports which extents hold data. Worker threads read those of raw files directly; all other data comes
- * through qemu-nbd. Nothing is written to the source.
+ * this host. qemu-nbd also reports which extents hold data. Worker threads read the extents of raw files directly; all
+ * other data comes through qemu-nbd. Nothing is written to the source.
  */
 import { stat } from 'node:fs/promises'
 import { resolve as absolute } from 'node:path'
@@ -22,7 +22,10 @@ import { ALLOCATION } from './disks/captures/zeros.ts'
 import { openExport } from './nbd-export.ts'
 import { runTool } from '../common/tools.ts'
 
-/** @param scratch Folder for the sockets of qemu-nbd. The caller creates it, and clears it after a crash. */
+/**
+ * Returns an image reader that uses qemu-nbd.
+ * @param scratch The folder for the sockets of qemu-nbd. The caller creates it, and clears it after a crash.
+ */
 export function qemuImageReader(scratch: string): ImageReader {
   return {
     scratch,
@@ -48,28 +51,34 @@ export function qemuImageReader(scratch: string): ImageReader {
 
 type LocalSource = Exclude<ImageSource, { kind: 'export' }>
 
-/** Whether the disk is what the file or device has, byte for byte. A raw file of odd size is filled up by QEMU. */
+/**
+ * Returns whether the file or device holds the disk byte for byte, so that it can be read directly. A raw file of
+ * unaligned size does not, because QEMU pads it.
+ */
 async function isReadableAsItIs(source: ImageSource, diskBytes: number): Promise<boolean> {
   if (source.kind === 'device') return true
   if (source.kind !== 'file' || source.format !== 'raw' || source.part !== undefined) return false
   return (await stat(source.path)).size === diskBytes
 }
 
-/** Formats whose tables `qemu-img check` reads. It finds what lies behind the end of a file that is cut short. */
+/** The formats whose tables `qemu-img check` reads. The check detects a truncated file by references beyond its end. */
 const CHECKED: ReadonlySet<ImageFormat> = new Set(['qcow2', 'vmdk'])
-/** Tables of a full disk of 16 TiB, on a slow disk. */
+/** The timeout for `qemu-img check`, which is enough to read the tables of a full 16 TiB image from a slow disk. */
 const CHECK_MS = 600_000
-/** `qemu-img check` found damage, not only unused space. */
+/** The exit code with which `qemu-img check` reports corruption, as opposed to leaked space. */
 const DAMAGED = 2
 const BEHIND_END = /exceeding the end of the file|points after EOF/
 
-/** @throws GodwitError IMAGE_INVALID */
+/**
+ * Checks that an image file is neither truncated nor corrupt.
+ * @throws GodwitError IMAGE_INVALID
+ */
 async function check(source: ImageSource & { kind: 'file' }): Promise<void> {
   const refused = (why: string): GodwitError =>
     new GodwitError({ code: 'IMAGE_INVALID', path: source.path, why })
   const { code, stdout, stderr } = await runTool('qemu-img', ['check', nodeOf(source)], CHECK_MS).catch(
     (error: unknown) => {
-      // A line for each missing part of a large image.
+      // Too much output means a truncated image, because qemu-img prints a line for each missing part.
       if (failureOf(error).code === 'DATA_CORRUPT') throw refused(CUT_SHORT)
       throw error
     },
@@ -98,9 +107,9 @@ function openSource(source: ImageSource, place: string): Promise<NbdExport> {
 }
 
 /**
- * The source as a QEMU node in JSON, so that QEMU guesses no format and reads no protocol into the path. QEMU's qcow2
- * driver refuses a file that another process writes to. Its raw driver does not, so blkdebug is put between: here it
- * does nothing but claim exclusive write access.
+ * Describes the source as a QEMU node in JSON, so that QEMU guesses no format and reads no protocol into the path.
+ * QEMU's qcow2 driver refuses a file that another process writes to. Its raw driver does not, so blkdebug is put
+ * between: here it does nothing but claim exclusive write access.
  */
 function nodeOf(source: LocalSource): string {
   const whole = { driver: source.kind === 'device' ? 'host_device' : 'file', filename: absolute(source.path) }
@@ -112,7 +121,7 @@ function nodeOf(source: LocalSource): string {
   return `json:${JSON.stringify({ driver, file: driver === 'raw' ? exclusive : file, ...terms })}`
 }
 
-/** Formats that may have a backing file are told to open none. */
+/** The QEMU block driver for each image format. Formats that can have a backing file are told not to open it. */
 const DRIVERS: Readonly<Record<ImageFormat, { readonly driver: string; readonly backing?: null }>> = {
   raw: { driver: 'raw' },
   qcow2: { driver: 'qcow2', backing: null },

@@ -1,10 +1,11 @@
 /**
- * How this host runs a guest's QEMU. The guest sees none of it, so each host takes what it can:
+ * Builds the command with which this host launches a guest's QEMU. These choices are invisible to the guest, so each
+ * host uses whatever it supports:
  *
  *   taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU      one process, which becomes each of these programs in turn
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
- *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
+ *   a user of its own (confinement.ts)      if the peer runs as root and may make mount namespaces
  *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on (vhost.ts)
  *   direct I/O and io_uring for disks       where the kernel and the file system have them (disks/files/file-access.ts)
  */
@@ -26,12 +27,12 @@ import { tpmStarter } from './tpm.ts'
 import { archOf } from '../../vm/hardware.ts'
 import type { Passed } from './devices/terms.ts'
 
-/** The number of the system call, by Node's name of the architecture. */
+/** The number of the recvmsg system call, by Node's name of the architecture. */
 const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
 
 export type Launch = {
   readonly command: readonly string[]
-  /** What the guest's record needs. */
+  /** The results of the launch that must be stored in the guest's machine record. */
   readonly recorded: Pick<MachineRecord, 'cards' | 'confinement' | 'served' | 'tpm' | 'whyRoot'>
 }
 
@@ -110,19 +111,22 @@ export async function launchOf(
 
 const NO_PERL = 'a guest on a bridge needs Perl, and this host has none'
 
-/** Why the QEMU of a running guest is root; undefined when it is not. */
+/** Returns why a guest's QEMU runs as root, or undefined if it does not. */
 export const whyRootOf = ({ confinement, whyRoot }: MachineRecord): string | undefined =>
   confinement !== undefined || process.getuid?.() !== 0
     ? undefined
     : (whyRoot ?? 'an earlier version of godwit has started it')
 
-/** Why a peer of root would leave QEMU root on this host: tried as a start does, in a temporary folder in `dataDir`. */
+/**
+ * Returns the reasons why a peer that runs as root could not confine QEMU on this host. It tests the confinement in a
+ * temporary folder in `dataDir`.
+ */
 export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Promise<string[]> {
   const lacksPerl = hasBridges && joinerOf([]) === undefined
   return [...(await tryConfinement(dataDir, mainProgram())), ...(lacksPerl ? [NO_PERL] : [])]
 }
 
-/** Undefined when this host cannot run it. */
+/** Returns the command prefix (taps.pl) that connects NICs to bridges, or undefined if this host cannot run that script. */
 function joinerOf(cards: readonly string[]): string[] | undefined {
   const [perl] = programsOf('perl')
   const recvmsg = RECVMSG[process.arch]

@@ -10,7 +10,10 @@ import { qemuFailure } from '../common/failures.ts'
 import { checkTpm, readFlash, TPM_FOLDER } from './firmware-files.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
 
-/** Call it only after the host has passed the check in start-check.ts. */
+/**
+ * Creates a machine's files and returns their paths. Call it only after the host has passed the check in
+ * start-check.ts.
+ */
 export async function createMachineFiles(folder: MachineFolder, machine: QemuMachine): Promise<MachinePaths> {
   const { vm, spec, disks } = machine
   const home = disks[0] === undefined ? folder.path : dirname(disks[0].path)
@@ -33,8 +36,9 @@ export async function createMachineFiles(folder: MachineFolder, machine: QemuMac
 }
 
 /**
- * The guest changes its firmware variables, so they are copied from the template once. They are beside its disks, and stay,
- * move and end with them (disks/disks.ts). Older versions kept them in the machine folder.
+ * Prepares a guest's UEFI variables. The guest changes them, so the template is copied only once. The file lies beside
+ * the VM's disks, and is moved and deleted with them (disks/disks.ts). A file that an older release has left in the
+ * machine folder is taken over.
  */
 async function createFirmware(
   folder: MachineFolder,
@@ -59,7 +63,7 @@ async function createFirmware(
   return { code: installed.code, variables }
 }
 
-/** swtpm makes a new TPM in an empty folder. */
+/** Checks the TPM's state and ensures that its folder exists. swtpm creates a new TPM if the folder is empty. */
 async function createTpm(home: string): Promise<string> {
   await checkTpm(home)
   const folder = join(home, TPM_FOLDER)

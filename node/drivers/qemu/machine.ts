@@ -1,29 +1,35 @@
-/** What QEMU is started with: the VM, its disks, and the files of its host. */
+/** Defines the inputs of a QEMU start: the VM, its disks, and the files on its host. */
 import type { MachineConfig } from '../guests.ts'
 
 export type QemuMachine = MachineConfig<DiskFile>
 
 /** How QEMU opens a file (disks/files/file-access.ts). */
 export type FileAccess = {
-  /** The file is read and written past the host's cache. */
+  /** Whether QEMU uses direct I/O, which bypasses the host's page cache. */
   readonly isDirect?: boolean
-  /** QEMU reads and writes the file through io_uring, and not through its threads. */
+  /** Whether QEMU uses io_uring instead of its thread pool. */
   readonly hasRing?: boolean
 }
 
 export type OpenedFile = FileAccess & { readonly path: string }
 
-/** QEMU's handle of a prepared disk. `under` and the keys of FileAccess are set at the start. */
+/** A prepared disk of a QEMU guest. `under` and the fields of FileAccess are filled in when the guest starts. */
 export type DiskFile = FileAccess & {
   readonly path: string
   readonly format: 'raw' | 'qcow2'
-  /** The file `base` under the disk is still being written. Until it exists, its content is read from a socket. */
+  /**
+   * Present while the disk's base file is still being written. Until `base` exists, QEMU reads its content from
+   * `socket`.
+   */
   readonly served?: { readonly socket: string; readonly base: string }
-  /** The files under it, the base last. Without them QEMU follows the headers, and opens those files with its defaults. */
+  /**
+   * The disk's backing files, with the base last. If they are absent, QEMU follows the qcow2 headers and opens the
+   * files with its defaults.
+   */
   readonly under?: readonly OpenedFile[]
 }
 
-/** A disk with `served`, and its place among those of its VM. */
+/** The socket and base of a disk whose base is still served, with the disk's index in its VM. */
 export type ServedDisk = NonNullable<DiskFile['served']> & { readonly index: number }
 
 export type Accelerator = 'kvm' | 'tcg'
@@ -38,14 +44,17 @@ export type MachinePaths = {
   readonly agent: string
   readonly serialLog: string
   readonly pidFile: string
-  /** NoCloud seed, when the spec asks for one. */
+  /** The NoCloud seed image, if the spec needs cloud-init. */
   readonly cloudInit?: string
-  /** What a container boots, and the kernel's command line (small-vm/). */
+  /** The kernel, initrd and kernel command line for a container that runs in a small VM (small-vm/). */
   readonly linux?: Readonly<Record<'kernel' | 'initrd' | 'options', string>>
   /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
   readonly firmware?: { readonly code: string; readonly variables: string }
-  /** The folder with the state of its TPM, when the spec asks for one. */
+  /** The folder with the state of the guest's TPM, if the spec has a TPM. */
   readonly tpm?: string
-  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. `hasQueues`: see card-queues.ts. */
+  /**
+   * Present if QEMU inherits open tap devices for its NICs on bridges (taps.pl) and networks. `hasQueues` says whether
+   * the taps are multiqueue (card-queues.ts).
+   */
   readonly taps?: { readonly hasVhost: boolean; readonly hasQueues?: boolean }
 }

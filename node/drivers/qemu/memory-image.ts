@@ -1,6 +1,7 @@
 /**
- * QEMU's migration stream of a stopped guest as an image. The stream has a head before each page, and only a head for a page of zeros, so
- * two streams of one guest have hardly a chunk in common. In the image each page has the same place every time:
+ * Converts QEMU's migration stream of a paused guest to an image and back. The stream has a header before each page,
+ * and only a header for a page of zeros, so two streams of one guest have hardly a chunk in common. In the image each
+ * page has the same offset every time:
  *
  *   4 KiB for each record of a page, in their order │ the parts │ zeros │ footer of 512 bytes
  *
@@ -20,10 +21,13 @@ const MAGIC = Buffer.from('godwit memory 1\n')
 const FOOTER_BYTES = 512
 const HEAD_BYTES = 16
 const PART_RECORDS = 1_024
-/** Of all parts: a byte for each page, and the state of the devices. Enough for a guest with 1 TiB. */
+/**
+ * The largest total size of an image's parts, which hold a byte for each page and the state of the devices. It is
+ * enough for a guest with 1 TiB.
+ */
 const PARTS_BYTES_MAX = 512 * 1024 ** 2
 
-/** What is never written is zeros. */
+/** One write to the memory image. Areas that are never written contain zeros. */
 export type Write = { readonly position: number; readonly content: Uint8Array }
 
 export class MemoryImageWriter {
@@ -48,13 +52,13 @@ export class MemoryImageWriter {
     },
   })
 
-  /** Pieces may be cut anywhere. */
+  /** Consumes the next piece of the migration stream, which may be split anywhere, and returns the resulting writes. */
   feed(piece: Uint8Array): Write[] {
     this.#stream.feed(piece)
     return this.#writes.splice(0)
   }
 
-  /** The last of these ends the image. */
+  /** Finishes the stream and returns the remaining writes. The last write reaches the end of the image. */
   end(): Write[] {
     this.#stream.end()
     this.#endPart()
@@ -87,7 +91,10 @@ export class MemoryImageWriter {
   }
 }
 
-/** The stream again, byte for byte. @throws GodwitError DATA_CORRUPT, FRAME_INVALID */
+/**
+ * Reconstructs the migration stream from an image, byte for byte.
+ * @throws GodwitError DATA_CORRUPT, FRAME_INVALID
+ */
 export async function* memoryStream(image: ImageContent): AsyncGenerator<Buffer> {
   const footer = await image.read(Math.max(0, image.bytes - FOOTER_BYTES), FOOTER_BYTES)
   const [start, length] = [footer.readUIntBE(MAGIC.length, 6), footer.readUIntBE(MAGIC.length + 6, 6)]
@@ -109,7 +116,7 @@ export async function* memoryStream(image: ImageContent): AsyncGenerator<Buffer>
     for (const [index, kind] of kinds.entries())
       if (kind === 1) pageBytes += all.copy(all, pageBytes, index * BLOCK_BYTES, (index + 1) * BLOCK_BYTES)
     position += kinds.length * BLOCK_BYTES
-    // `weave` wants room for the longest head before each record.
+    // The limit has one extra block, because `weave` requires space for the longest header before each record.
     yield weave({ layout, bytes, pages: all.subarray(0, pageBytes) }, streamBytes + BLOCK_BYTES)
   }
 }

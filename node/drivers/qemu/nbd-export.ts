@@ -10,7 +10,7 @@ import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import { spawnTool, toolMissing } from '../common/tools.ts'
 import { idle, waitFor } from '../common/waits.ts'
 
-/** qemu-nbd listens before it opens the image, and answers after. */
+/** The timeout for opening an export. qemu-nbd listens before it opens the image, but answers only afterwards. */
 const OPEN_MS = 15_000
 
 export type ExportOptions = {
@@ -20,7 +20,10 @@ export type ExportOptions = {
   readonly at: string
   readonly contexts: readonly string[]
   readonly isWritable?: boolean
-  /** A temporary folder is created here. After a crash it is found by PARTIAL in its name. */
+  /**
+   * The folder in which a temporary folder is created. After a crash the temporary folder is recognised by PARTIAL in
+   * its name.
+   */
   readonly place: string
   /** The error for a disk that another process writes to. */
   inUse(): GodwitError
@@ -38,7 +41,7 @@ export async function openExport(options: ExportOptions): Promise<NbdExport> {
   const access = options.isWritable === true ? [] : ['--read-only']
   const args = [...access, '--socket=/proc/self/cwd/nbd', ...options.args]
   const { child, stderr } = spawnTool('qemu-nbd', args, { cwd: folder })
-  /** Defined once it has ended. */
+  /** The stderr of qemu-nbd, which is set once the process has ended. */
   let message: string | undefined
   const ended = stderr.then((text) => (message = text))
 
@@ -75,7 +78,7 @@ function openFailure(stderr: string, options: ExportOptions): GodwitError {
     return toolMissing('qemu-nbd')
   if (/Failed to get .* lock/.test(stderr)) return options.inUse()
   const said = (stderr.split('\n').at(-1) ?? '').replace('qemu-nbd: ', '')
-  // The disk is given in JSON, which tells an operator nothing.
+  // The disk's JSON description is removed from the message, because it tells an operator nothing.
   const why = said.replace(/^Failed to blk_new_open 'json:.*?}': /, '')
   return options.refused((why || 'qemu-nbd cannot open it').slice(0, 300))
 }

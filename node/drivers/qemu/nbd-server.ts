@@ -1,9 +1,10 @@
 /**
- * The NBD server in the QEMU of a running guest, through which this process reads and writes the guest's disks.
+ * Starts the NBD server in a running guest's QEMU, through which the peer reads and writes the guest's disks.
  *
- * QEMU answers a request for a status in the thread that serves the guest's disk, and does nothing else meanwhile. It computes every
- * context of the connection, and looks each scattered block up in the tables of its files, which takes seconds for a GiB. So each context
- * has a connection of its own, and those that need the tables are asked for in small parts.
+ * QEMU answers a block status request in the thread that serves the guest's disk, and does nothing else meanwhile. It
+ * computes every metadata context of the connection, and looks up each scattered block in the qcow2 tables, which takes
+ * seconds for a GiB. So each context gets its own connection, and contexts that need the tables are queried in small
+ * ranges.
  */
 import { rm } from 'node:fs/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -20,12 +21,15 @@ import { ALLOCATION } from './disks/captures/zeros.ts'
 import type { Qmp } from './qmp.ts'
 
 const MIB = 1024 ** 2
-/** This part of a disk has at most 512 blocks, which QEMU looks up in some tens of milliseconds. */
+/** A block status request for at most 512 blocks, which QEMU looks up in some tens of milliseconds. */
 const SMALL_SPAN: StatusQuestion = { bytes: 2 * MIB, isContinued: false }
-/** This request passes over a long run, and ends where scattered blocks begin. The run has at most 1,024 clusters. */
+/** A block status request that skips over one long run of at most 1,024 clusters, and ends where scattered blocks begin. */
 const LONG_RUN: StatusQuestion = { bytes: 128 * MIB, isContinued: true }
 
-/** Exports a node under `name`, and connects to it. @param options Of `block-export-add`. Without `writable` it is read-only. */
+/**
+ * Exports a block node under `name`, and connects to the export.
+ * @param options Further arguments for `block-export-add`. Without `writable` the export is read-only.
+ */
 export type OpenNode = (node: string, name: string, contexts: string[], options: object) => Promise<NbdExport>
 
 export async function startNbdServer(qmp: Qmp, path: string): Promise<OpenNode> {
@@ -40,7 +44,7 @@ export async function startNbdServer(qmp: Qmp, path: string): Promise<OpenNode> 
   }
 }
 
-/** The first walk through a context opens a connection that has only that context. */
+/** Wraps an export so that each metadata context is queried on its own connection, which is opened at first use. */
 function withSeparateContexts(
   content: NbdExport,
   name: string,
@@ -65,11 +69,14 @@ function withSeparateContexts(
   }
 }
 
-/** A bitmap is in QEMU's memory, and costs little. For the other contexts a request is long only after one that has found a single run. */
+/**
+ * Chooses the size of the next block status request. A dirty bitmap is in QEMU's memory, so it is queried whole. Other
+ * contexts get a long request only if the previous request has found a single run.
+ */
 function nextStatus(context: string, last: StatusAnswer | undefined): StatusQuestion {
   if (context.startsWith(contextOf(''))) return WHOLE_SPAN
   const [first] = last?.runs ?? []
   if (first === undefined || first.length !== last?.question.bytes) return SMALL_SPAN
-  // One run of data may alternate between the overlay and the base at each block.
+  // A run of data gets no long request, because it may alternate between the overlay and the base at each block.
   return context === ALLOCATION && (first.flags & STATE_ZERO) === 0 ? SMALL_SPAN : LONG_RUN
 }

@@ -1,14 +1,20 @@
-/** Gives QEMU the taps of its cards on networks. QEMU itself stays in the host's namespace, for its other cards and its copies. */
+/**
+ * Passes QEMU the taps of its NICs on Godwit networks. QEMU itself stays in the host's network namespace, which its
+ * other NICs and its synchronous copies need.
+ */
 import { join } from 'node:path'
 import { namespaceDescriptor, tapDescriptor, type Taps } from '../network/taps.ts'
 import { qemuFailure } from '../common/failures.ts'
 import type { QemuMachine } from './machine.ts'
 import { programsOf } from '../common/tools.ts'
 
-/** The number of the system call, by Node's name of the architecture. */
+/** The number of the setns system call, by Node's name of the architecture. */
 const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }
 
-/** The words before the next program of a launch; none without such a card. Waits for the routers. */
+/**
+ * Waits for the routers of a VM's networks, and returns the command prefix that opens its taps. The prefix is empty if
+ * the VM has no NIC on a network.
+ */
 export async function networkJoiner(
   { name, spec, vm }: QemuMachine,
   taps: Taps | undefined,

@@ -17,12 +17,12 @@ import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
 import { Guestfish, quoted } from './guestfish.ts'
 import { answer } from '../common/waits.ts'
 
-/** Each runs a VM with MEMORY_MIB, beside the guests of this host. */
+/** The most concurrent readers. Each reader runs a libguestfs VM with MEMORY_MIB, in addition to this host's guests. */
 const AT_ONCE_MAX = 2
 const MEMORY_MIB = 768
-/** Names whose details are asked for at once. */
+/** The number of directory entries whose details are requested at once. */
 const BATCH = 64
-/** By the upper four bits of a mode. */
+/** The file types, by the upper four bits of `st_mode`. */
 const TYPES: Readonly<Record<number, string>> = {
   1: 'pipe',
   2: 'device',
@@ -35,7 +35,11 @@ const TYPES: Readonly<Record<number, string>> = {
 
 type Write = (bytes: Uint8Array) => Promise<void>
 
-/** @param accelerator Of this host. libguestfs would take a /dev/kvm that runs no guest, and hang. */
+/**
+ * Returns the function that lists and reads the files of recovery points.
+ * @param accelerator Returns this host's accelerator. Left to itself, libguestfs would use even a /dev/kvm that cannot
+ * run guests, and hang.
+ */
 export function openPointFiles(stores: Stores, accelerator: () => string): ReadFiles {
   let running = 0
   return (order, take, done) => {
@@ -98,19 +102,22 @@ async function read(
   }
 }
 
-/** A part that cannot be read ends the work with its own failure. */
+/** Serves an image over NBD. A failed read aborts the whole operation with that read's error. */
 const serve = (content: ImageContent, path: string, stopping: AbortController): Server =>
   createServer((socket) =>
     answerReads(socket, { ...content, path, failed: (error) => stopping.abort(error) }),
   )
 
-/** The file system that was named, else those of the operating system as it mounts them, else the only one. */
+/**
+ * Mounts the file system that the user has named. By default it mounts the file systems of the detected operating
+ * system at their usual places, or else the only file system.
+ */
 async function mount(fish: Guestfish, { filesystem, name }: FilesOrder): Promise<void> {
   const [root, ...others] = filesystem === undefined ? await fish.lines('inspect-os') : []
   if (root !== undefined && others.length === 0) {
     const places = (await fish.pairs(`inspect-get-mountpoints ${quoted(root)}`)).filter(([at]) => at !== '/')
     await fish.run(`mount-ro ${quoted(root)} /`)
-    // Its table may name disks that the VM no longer had.
+    // Failed mounts are ignored, because the guest's fstab may name disks that the VM did not have at that time.
     for (const [at, device] of places.toSorted(([a], [b]) => a.length - b.length))
       await fish.run(`-mount-ro ${quoted(device)} ${quoted(at)}`)
     return
@@ -159,7 +166,7 @@ async function list(fish: Guestfish, order: FilesOrder, write: Write): Promise<v
     const type = TYPES[mode >> 12] ?? 'unknown'
     const target = type === 'link' ? (await fish.bytes(`-readlink ${whole}`)).toString().slice(0, -1) : ''
     const owner = `${stat.get('st_uid') ?? ''}:${stat.get('st_gid') ?? ''}`
-    // Null for a time that no date has.
+    // `toJSON` returns null for a timestamp outside the range of `Date`.
     const modified = new Date(modifiedS * 1_000).toJSON() as string | null
     return {
       name: name.toString(),

@@ -1,18 +1,22 @@
 /**
- * What an unprivileged QEMU sees of folders that only root may enter, such as the data folder. In its mount namespace (confine.sh) each
- * of them is covered by an empty folder, in which the files that it needs have their usual paths. It sees all else as any user does.
+ * Decides what an unprivileged QEMU sees of folders that only root may enter, such as the data folder. In QEMU's mount
+ * namespace (confine.sh), an empty folder covers each such folder, and the files that QEMU needs are mounted at their
+ * usual paths. QEMU sees everything else as any user does.
  */
 import { lstat, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
-/** A folder of PATH that is closed has a few wrappers. Each takes a mount. */
+/**
+ * The most files that are exposed from a private folder on PATH. Such a folder usually has only a few wrapper scripts,
+ * and each file costs a mount.
+ */
 const PROGRAMS_MAX = 32
 
 export type Shown = { readonly kind: 'file' | 'folder' | 'link'; readonly from: string; readonly to: string }
 
 export const shown = (kind: Shown['kind'], from: string, to = from): Shown => ({ kind, from, to })
 
-/** @returns The steps of confine.sh. */
+/** Returns the arguments that make confine.sh expose the given files and folders. */
 export async function viewSteps(all: readonly Shown[]): Promise<string[]> {
   const steps = new Map<string, string[]>()
   const covers = new Set<string>()
@@ -25,7 +29,7 @@ export async function viewSteps(all: readonly Shown[]): Promise<string[]> {
   return [...steps.values(), ...[...covers].map((cover) => ['cover', cover, cover])].flat()
 }
 
-/** The topmost folder on the way to `folder` that other users may not enter. */
+/** Returns the topmost folder in the path `folder` that other users may not enter. */
 async function firstClosed(folder: string): Promise<string | undefined> {
   if (folder === '/') return undefined
   const above = await firstClosed(dirname(folder))
@@ -35,9 +39,10 @@ async function firstClosed(folder: string): Promise<string | undefined> {
 const isOpen = async (folder: string): Promise<boolean> => ((await stat(folder)).mode & 1) !== 0
 
 /**
- * What these programs may need to run: a wrapper calls the next one, and a QEMU in PREFIX/bin has its libraries and firmware in PREFIX.
+ * Returns the files and folders that must be visible for `programs` to run. A wrapper calls the next program, and a
+ * QEMU in PREFIX/bin has its libraries and firmware in PREFIX.
  *
- * @param own What the view has besides. No folder is shown that would hide it.
+ * @param own The other exposed paths. No folder is exposed that would hide one of them.
  */
 export async function programViews(programs: readonly string[], own: readonly Shown[]): Promise<Shown[]> {
   const real = await Promise.all(programs.map((path) => realpath(path)))
@@ -50,12 +55,13 @@ export async function programViews(programs: readonly string[], own: readonly Sh
     if (!(await canShow(folder))) views.push(...(await filesOf(folder)))
     else views.push(shown('folder', basename(folder) === 'bin' && (await canShow(prefix)) ? prefix : folder))
   }
-  // confine.sh would make mount points in the host's folder.
+  // Paths inside an exposed folder are dropped, because confine.sh would create their mount points in the host's own
+  // folder.
   const folders = views.filter(({ kind }) => kind === 'folder')
   return views.filter(({ to }) => !folders.some((folder) => to.startsWith(`${folder.to}/`)))
 }
 
-/** Its symbolic links, and the files that every user may read. */
+/** Returns a folder's symbolic links and world-readable files. */
 async function filesOf(folder: string): Promise<Shown[]> {
   const views: Shown[] = []
   for (const name of await readdir(folder)) {

@@ -1,10 +1,11 @@
 /**
- * The devices of disks, discs and cards from layout 2 on, by bus and model. Each exists only where a spec needs it:
+ * Builds the devices of disks, CD-ROM drives and NICs from layout 2 on, by bus and model. Each device exists only where
+ * a spec needs it:
  *
  *   the port of a disk   virtio-blk, or a virtio-scsi controller with that one disk
  *   00:0a to 00:0c       SATA controllers: six slots each, and the cloud-init seed after the last slot
- *   00:0a on arm64       a virtio-scsi controller with the disc drives
- *   00:10 to 00:17       e1000e cards, which need I/O ports that the ports of cards lack
+ *   00:0a on arm64       a virtio-scsi controller with the CD-ROM drives
+ *   00:10 to 00:17       e1000e NICs, which need the I/O space that the root ports for NICs lack
  */
 import { DISKS_MAX } from '../../../../protocols/limits.ts'
 import { type SlottedDisk, slotted } from '../../../vm/disk-slots.ts'
@@ -24,11 +25,14 @@ const sataPort = (slot: number): string => `bus=sata${controllerOf(slot)}.${slot
 const isOnSata = (spec: VmSpec, disk: VmSpec['disks'][number]): boolean =>
   disk.media !== 'cdrom' && busOf(spec, disk) === 'sata'
 
-/** Such a guest may have no virtio driver, and cloudbase-init looks for a disc. */
+/**
+ * Returns whether the cloud-init seed goes into a SATA CD-ROM drive. A guest with Windows or SATA disks may lack a
+ * virtio driver, and cloudbase-init looks for a CD-ROM.
+ */
 const hasSataSeed = (spec: VmSpec): boolean =>
   spec.os === 'windows' || spec.disks.some((disk) => isOnSata(spec, disk))
 
-/** Those that several drives share. */
+/** Returns the QEMU arguments for the SATA and SCSI controllers that several drives share. */
 export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[] {
   if (spec.arch === 'arm64')
     return spec.disks.some(({ media }) => media === 'cdrom')
@@ -43,12 +47,14 @@ export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[]
 }
 
 /**
- * A disk has the same id on every bus, by which pairing/link-nodes.ts finds it.
+ * Returns the QEMU arguments for a disk's device. A disk has the same id on every bus, by which pairing/link-nodes.ts
+ * finds it.
  *
- * No disk gets an I/O thread, on any bus. Such a thread counts a request as done before it signals the request's interrupt, which it puts
- * off to the end of a batch (`defer_call`). A pause waits only for the requests, and then closes the descriptor of the interrupt, under KVM
- * as under TCG. The guest then waits for its disk for ever (test/drills/pauses.test.ts). QEMU 10.0 does that, and the code of 11.1 is the
- * same. QEMU 7.2 signals in time, but aborts when an NBD client leaves such a disk.
+ * No disk gets an I/O thread, on any bus. Such a thread counts a request as done before it signals the request's
+ * interrupt, which it puts off to the end of a batch (`defer_call`). A pause waits only for the requests, and then
+ * closes the descriptor of the interrupt, under KVM as under TCG. The guest then waits for its disk for ever
+ * (test/drills/pauses.test.ts). QEMU 10.0 does that, and the code of 11.1 is the same. QEMU 7.2 signals in time, but
+ * aborts when an NBD client leaves such a disk.
  */
 export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string): string[] {
   const { slot } = disk
@@ -74,8 +80,9 @@ export const seedDevice = (spec: VmSpec): string =>
     : 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata'
 
 /**
- * The pairs of queues that the layout gives a card. CPUs that are plugged in add none, because a live move must build the same card. User
- * networking has only one queue. So has a card on a network, whose tap keeps the packets of a move's pause (../network-taps.pl).
+ * Returns the number of queue pairs that the layout gives a NIC. Hot-plugged CPUs add no queues, because a live move
+ * must build the same NIC. A user-mode NIC has only one queue. So does a NIC on a Godwit network, whose tap buffers
+ * packets during a move's downtime (../network-taps.pl).
  */
 export function queuesOf(spec: VmSpec, nic: VmSpec['nics'][number]): number {
   const hasQueues = (spec.machine ?? 1) >= 5 && nic.kind === 'bridge' && modelOf(spec, nic) === 'virtio'

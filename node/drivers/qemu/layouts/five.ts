@@ -1,15 +1,16 @@
 /**
- * Machine layout 5: layout 4, and
+ * Defines machine layout 5, which adds the following to layout 4:
  *
- *   the CPU   under KVM tells the guest's kernel which of its CPUs are not running, so that it does not spin while it waits for one
- *   cards     have 1,024 entries to receive. A virtio card on a bridge has a queue for each CPU that the guest booted with (buses.ts)
+ *   the CPU   under KVM tells the guest's kernel which vCPUs are not running, so that it does not spin on them
+ *   NICs      have receive queues of 1,024 entries. A virtio NIC on a bridge has a queue for each boot CPU (buses.ts)
  */
 import type { Accelerator, MachinePaths, QemuMachine } from '../machine.ts'
 import { layoutFour } from './four.ts'
 
 /**
- * What KVM has on every CPU since Linux 5.3, beyond the features that QEMU gives by default. So these hinder no move. A CPU of the guest
- * sleeps while another one holds a lock, leaves the TLB of a CPU that is not running to KVM, and interrupts many CPUs with one exit.
+ * The paravirtual features that are added to QEMU's defaults. KVM has them on every CPU since Linux 5.3, so they never
+ * prevent a move. With them a vCPU sleeps while another vCPU holds a lock, leaves the TLB flush of a preempted vCPU to
+ * KVM, and interrupts many vCPUs with one VM exit.
  */
 const PARAVIRTUAL = ['kvm-pv-unhalt', 'kvm-pv-tlb-flush', 'kvm-pv-ipi', 'kvm-pv-sched-yield']
 
@@ -17,7 +18,7 @@ export const layoutFive = {
   cpu: (spec: QemuMachine['spec'], accelerator: Accelerator): string =>
     [layoutFour.cpu(spec), ...(accelerator === 'kvm' ? PARAVIRTUAL.map((each) => `+${each}`) : [])].join(','),
 
-  // The setting is a global of QEMU, so it also holds for cards that are plugged in later.
+  // The queue size is set with `-global`, so that it also applies to hot-plugged NICs.
   devices: (machine: QemuMachine, paths: MachinePaths): string[] => [
     '-global',
     'virtio-net-device.rx_queue_size=1024',

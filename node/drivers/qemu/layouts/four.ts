@@ -1,9 +1,11 @@
 /**
- * Machine layout 4: layout 3, and
+ * Defines machine layout 4, which adds the following to layout 3:
  *
- *   cards            only features that every kernel has, so that a guest moves to an older host
+ *   NICs             have only features that every kernel supports, so that a guest can move to an older host
  *   vmgenid          tells the guest that its disks were restored or copied
- *   empty sockets    for CPUs and memory (node/vm/growth.ts). The queues of disks do not follow the CPUs, which may grow
+ *   empty sockets    take hot-plugged CPUs and memory (node/vm/growth.ts)
+ *
+ * Disks have a fixed number of queues, because the number of CPUs may grow.
  */
 import { createHash } from 'node:crypto'
 import { bootMemoryMiB, cpusMax, memoryMaxMiB } from '../../../vm/growth.ts'
@@ -13,7 +15,10 @@ import { MEMORY_SLOTS } from '../../../../protocols/limits.ts'
 
 type Spec = QemuMachine['spec']
 
-/** As globals they also hold for devices that are plugged in later. */
+/**
+ * The device properties that this layout pins. They are set with `-global`, so that they also apply to hot-plugged
+ * devices.
+ */
 const FIXED = [
   ...['queue_reset', 'guest_ufo', 'host_ufo'].map((feature) => `virtio-net-device.${feature}=off`),
   'virtio-blk-device.num-queues=4',

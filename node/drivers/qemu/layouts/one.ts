@@ -1,6 +1,7 @@
 /**
- * Machine layout 1: each device is at the next free PCI address, so one disk more moves the network cards behind it. VMs
- * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
+ * Defines machine layout 1. Each device gets the next free PCI address, so an added disk shifts the NICs after it. VMs
+ * created before layout 2 keep this layout until `vm set --machine latest`. It has no screen, no guest agent and no
+ * CD-ROM drive.
  */
 import { macOf } from '../../../vm/mac.ts'
 import { cardOptions, cidataBlock, diskBlock, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
@@ -17,7 +18,8 @@ export const layoutOne = {
     const seed = ['-device', 'virtio-blk-pci,id=virtio-cidata,drive=cidata']
     const cards = spec.nics.flatMap((nic, index) => {
       const mac = nic.mac ?? macOf(vm, index)
-      // No boot ROM: guests boot from disk, and a ROM must have the same size on both hosts of a move.
+      // The NIC has no boot ROM, because guests boot from disk, and a ROM must have the same size on both hosts of a
+      // move.
       const device = `virtio-net-pci,id=nic${index},netdev=net${index},mac=${mac},romfile=${cardOptions(nic)}`
       return [...netdev(nic, index, paths), '-device', device]
     })

@@ -1,4 +1,4 @@
-/** What the machine layouts share: files and networks of the host, which the guest does not see. */
+/** Builds the host-side block and network backends that all machine layouts share. The guest does not see them. */
 import { join } from 'node:path'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
 import { queueDescriptors } from '../../network/taps.ts'
@@ -6,17 +6,21 @@ import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, FileAccess, MachinePaths, OpenedFile, QemuMachine } from '../machine.ts'
 
 /**
- * How long reads wait for the process that serves a base (../disks/files/base-files.ts): when it ends, the peer starts another one, and the
- * peer itself may be down for days. A read that fails would damage what the guest is doing, so they wait for a year.
+ * The NBD timeouts for a served base (../disks/files/base-files.ts). When the serving process ends the peer starts a
+ * new process, but the peer itself may be down for days. A failed read would harm the guest, so reads wait for up to a
+ * year.
  */
 const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }
 
-/** A request that fails pauses the guest, and is repeated when it goes on. A synchronous copy needs that. The guest sees no difference. */
+/**
+ * The error policy of disks: a failed request pauses the guest, and is retried when the guest resumes. A synchronous
+ * copy needs that. The policy is invisible to the guest.
+ */
 export const ON_ERROR = 'werror=stop,rerror=stop'
 
 export const INPUT_USB = 'qemu-xhci,id=input-usb,bus=pcie.0,addr=d'
 
-/** QEMU ends a value at a comma; a doubled comma stands for one. */
+/** Escapes a QEMU option value by doubling its commas, since a single comma ends the value. */
 export const escaped = (value: string): string => value.replaceAll(',', ',,')
 
 export function firmwareBlocks({ firmware }: MachinePaths): string[] {
@@ -36,7 +40,7 @@ export function diskBlock(disk: DiskFile, index: number): string[] {
   return ['-blockdev', JSON.stringify({ ...base, ...SERVED_SECONDS }), ...own]
 }
 
-/** The file under the node of this name. */
+/** Returns the options of the file node under the block node `name`. */
 export const fileNode = (name: string, file: OpenedFile): object => ({
   driver: 'file',
   'node-name': `${name}-file`,
@@ -50,7 +54,10 @@ const accessOptions = ({ hasRing, isDirect }: FileAccess): object => ({
   ...(hasRing === true && { aio: 'io_uring' }),
 })
 
-/** The nodes under an overlay, which QEMU only reads. @param files Frozen overlays, and the raw base last. */
+/**
+ * Returns the read-only backing nodes of an overlay.
+ * @param files The frozen overlays, followed by the raw base.
+ */
 export function backingNode([file, ...below]: readonly OpenedFile[]): object | undefined {
   if (file === undefined) return undefined
   const backing = backingNode(below)
@@ -63,12 +70,16 @@ export function backingNode([file, ...below]: readonly OpenedFile[]): object | u
 }
 
 /**
- * The cache has room for the tables of 2 TiB. QEMU takes only what a disk needs; by default it stops at 256 GiB, and then reads a table for
- * most requests. A flush writes each entry of the cache that has changed, and by default an entry is a whole table of 128 KiB.
+ * The qcow2 L2 cache settings. The cache can hold the tables of 2 TiB, and QEMU allocates only what a disk needs. The
+ * default covers 256 GiB, beyond which most requests must read a table. Entries are small because a flush writes each
+ * changed entry, which by default is a whole table of 128 KiB.
  */
 const L2_CACHE = { 'l2-cache-size': 256 * 1024 ** 2, 'l2-cache-entry-size': 4_096 }
 
-/** The guest's TRIM and blocks of zeros punch holes into the file, so that it takes only the space of its data. */
+/**
+ * Returns the options of a writable disk node. The guest's TRIM and writes of zeros punch holes into the file, so that
+ * it takes only the space of its data.
+ */
 export const overlayNode = (
   name: string,
   file: string | object,
@@ -92,7 +103,7 @@ export const diskNode = (
   ...(backing !== undefined && { backing }),
 })
 
-/** The NoCloud seed, which the guest may only read. */
+/** Returns the QEMU arguments for the read-only block node of the NoCloud seed. */
 export function cidataBlock(path: string): string[] {
   const file = { driver: 'file', 'node-name': 'cidata-file', filename: path, 'read-only': true }
   const node = { driver: 'raw', 'node-name': 'cidata', 'read-only': true, file }
@@ -101,11 +112,17 @@ export function cidataBlock(path: string): string[] {
 
 type Nic = QemuMachine['spec']['nics'][number]
 
-/** For a host without Perl. QEMU appends the options of its own helper, and runs the line in a shell, whose parent is QEMU. */
+/**
+ * Returns the bridge helper option that sets a VLAN on a host without Perl. QEMU appends its usual helper arguments and
+ * runs the command in a shell, so $PPID is QEMU.
+ */
 const vlanHelper = (vlan: number): string =>
   `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID 'del vid 1:add vid ${vlan} pvid untagged'`)}`
 
-/** The driver in the guest takes this MTU, also if its DHCP client ignores the option. */
+/**
+ * Returns the MTU option for a NIC on a Godwit network. The guest's driver applies this MTU even if the DHCP client
+ * ignores the MTU option.
+ */
 export const cardOptions = ({ kind }: Nic): string => (kind === 'network' ? `,host_mtu=${NETWORK_MTU}` : '')
 
 export function netdev(
@@ -131,6 +148,9 @@ export function netdev(
   ]
 }
 
-/** QEMU gives every user card 10.0.2.15, so that a guest would answer through its first card what has reached another. */
+/**
+ * Gives each user-mode NIC after the first its own subnets. By default every such NIC gets 10.0.2.15, so the guest
+ * would send all replies through its first NIC.
+ */
 const ownSubnets = (index: number): string =>
   index === 0 ? '' : `,net=10.0.${2 + index}.0/24,ipv6-prefix=fec0:0:0:${index}::,ipv6-prefixlen=64`

@@ -1,5 +1,6 @@
 /**
- * Machine layout 3: the devices of layout 2 at the same addresses, and a machine that is the same on every host or does not start.
+ * Defines machine layout 3, which has the devices of layout 2 at the same addresses. The machine is either identical on
+ * every host, or does not start.
  *
  *   the CPU          may be a level (node/vm/cpu-levels.ts). QEMU refuses to start where it would have to drop a feature
  *   address bits     follow from the guest's memory alone
@@ -15,7 +16,8 @@ export const layoutThree = {
     const level = CPU_LEVELS.get(spec.cpuModel)?.map((feature) => `+${feature}`)
     const model = level === undefined ? [layoutTwo.cpu(spec)] : [BASE_MODEL, ...level]
     const bits = addressBitsOf(spec)
-    // Under KVM `host` and `max` would take the bits of the host in spite of phys-bits.
+    // Without host-phys-bits=off, the models `host` and `max` would use the host's address width under KVM, in spite of
+    // phys-bits.
     const pinned = bits === undefined ? [] : ['host-phys-bits=off', `phys-bits=${bits}`]
     return [...model, 'enforce', ...pinned].join(',')
   },

@@ -1,6 +1,6 @@
 /**
- * Machine layout 2. A device has the same PCI address however many others there are, so a guest finds its disks and
- * network cards under the same names after any change:
+ * Defines machine layout 2. A device has the same PCI address however many other devices there are, so a guest finds
+ * its disks and network cards under the same names after any change:
  *
  *   00:01    screen                            00:05.0   port of the cloud-init seed
  *   00:02    port of network card 0 to 7       00:06     serial channels: the guest agent
@@ -9,9 +9,9 @@
  *   00:1f.2  disc drives (built into q35)      00:09     pointer of the screen
  *   00:0d    USB for a tablet or keyboard      others    buses.ts
  *
- * The firmware and the guest spend about 40 ms on each port under TCG, so only those exist that are used, and a few more into
- * which a disk or card can be plugged while the guest runs. Guests name cards by the number of their bus, which counts the ports
- * before it: so the ports of cards come first, and each kind is filled from its first.
+ * The firmware and the guest spend about 40 ms on each PCIe root port under TCG. So a machine has only the ports that
+ * it uses, and a few more for hot-plugging. Guests name a NIC by its bus number, which counts the ports before it. So
+ * the ports for NICs come first, and each kind of port is filled in order.
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../vm/mac.ts'
@@ -21,15 +21,18 @@ import { slotted } from '../../../vm/disk-slots.ts'
 import { PORTS_MIN } from '../../../vm/plugging.ts'
 import { cardDevice, controllers, discDevice, diskDevice, queuesOf, seedDevice } from './buses.ts'
 
-/** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
+/**
+ * The CPU model `qemu64` with the features of x86-64-v2. RHEL 9 and other systems require them, and hosts have had them
+ * since 2009.
+ */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
 
-/** Functions of one PCI slot. */
+/** The number of functions in one PCI slot. */
 const FUNCTIONS = 8
 const SLOT = { cards: 2, disks: 3, seed: 5 }
 
 export const layoutTwo = {
-  /** The default model stands for x86-64-v2. */
+  /** Returns the value of `-cpu`. In this layout the default model `qemu64` means x86-64-v2. */
   cpu: ({ cpuModel }: Spec): string => (cpuModel === 'qemu64' ? V2 : cpuModel),
 
   devices(machine: QemuMachine, paths: MachinePaths): string[] {
@@ -39,9 +42,10 @@ export const layoutTwo = {
     const drives = machine.disks.flatMap((disk, index) => {
       const position = disks.findIndex(({ slot }) => slot === index)
       const own = disks[position]
-      // A gap has a node, so that captures and moves find each disk under its number.
+      // An unused disk slot gets a block node without a device, so that captures and moves find each disk under its
+      // number.
       if (own === undefined) return diskBlock(disk, index)
-      // QEMU gives the first place to a kernel that it loads.
+      // With direct kernel boot the indexes start at 1, because QEMU gives boot index 0 to the kernel.
       const drive = `drive=disk${index},bootindex=${boots.indexOf(position) + (paths.linux ? 1 : 0)}`
       const device =
         own.media === 'cdrom'
@@ -66,14 +70,17 @@ export const layoutTwo = {
   },
 }
 
-/** VGA does not work under KVM there, and the machine has no keyboard of its own. Its firmware knows one on USB only. */
+/**
+ * The screen and keyboard of an arm64 guest. VGA does not work under KVM on arm64. The machine has no built-in
+ * keyboard, and its firmware supports only USB keyboards.
+ */
 const ARM64_SCREEN = [
   'virtio-gpu-pci,id=screen,bus=pcie.0,addr=1',
   INPUT_USB,
   'usb-kbd,id=keyboard,bus=input-usb.0',
 ].flatMap((device) => ['-device', device])
 
-/** What every machine has. */
+/** Returns the QEMU arguments for the devices that every machine has. */
 const builtIn = ({ arch }: Spec, { agent, screen }: MachinePaths): string[][] => [
   arch === 'arm64' ? ARM64_SCREEN : ['-device', 'VGA,id=screen,bus=pcie.0,addr=1'],
   ['-vnc', `unix:${escaped(screen)}`],
@@ -90,7 +97,7 @@ function ports({ disks, spec }: QemuMachine, { cloudInit }: MachinePaths): strin
   const port = (id: string, number: number, slot: number, place: number): string[] => {
     const address = `addr=${(slot + Math.floor(place / FUNCTIONS)).toString(16)}.${place % FUNCTIONS}`
     const first = place % FUNCTIONS === 0 ? ',multifunction=on' : ''
-    // Its devices need no I/O ports, of which there are too few for so many bridges.
+    // A root port reserves no I/O space. Its devices need none, and there is too little for so many bridges.
     const numbers = `chassis=${number},slot=${number},io-reserve=0`
     return ['-device', `pcie-root-port,id=${id},bus=pcie.0,${address}${first},${numbers}`]
   }
@@ -108,7 +115,10 @@ const seed = (spec: Spec, { cloudInit }: MachinePaths): string[] =>
 
 type Spec = QemuMachine['spec']
 
-/** Disks in the order in which the guest tries to boot from them. A blank disk does not boot, so the installer's disc follows. */
+/**
+ * Returns the indexes of the disks in boot order. A blank disk does not boot, so the guest falls through to the
+ * installer's CD-ROM.
+ */
 function bootOrder({ boot, disks }: Spec): number[] {
   const of = (wanted: 'disk' | 'cdrom'): number[] =>
     disks.flatMap(({ media = 'disk' }, index) => (media === wanted ? [index] : []))

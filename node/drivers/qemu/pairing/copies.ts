@@ -1,12 +1,14 @@
 /**
- * `Copies` for QEMU. A copy is a folder `disks/copies/<vm>.<n>/` like that of a VM's disks (../disks/disks.ts), with copy.json; of two folders of a VM
- * the higher number counts. `promote` renames it, and copy.json means nothing there.
- * While it is open, a daemon with the folder `machines/<vm>.copy/` takes its writes (copy-daemon.ts).
+ * Implements `Copies`, the synchronous copies on a standby, for QEMU. A copy is a folder `disks/copies/<vm>.<n>/` with
+ * the same files as a VM's disks (../disks/disks.ts), plus copy.json. If a VM has two such folders, the higher number
+ * counts. `promote` renames the folder, after which copy.json is ignored. While a copy is open, a daemon with the
+ * folder `machines/<vm>.copy/` takes its writes (copy-daemon.ts).
  *
  *   whole in its files ──open: snapshots, then copy.json──▶ whole in its snapshots ──open──▶ the same snapshots
  *            ▲◀───────── settle: copy.json, then the snapshots are deleted ──┘
  *
- * Invariant: copy.json says where the whole content is, and is synced before the other place changes.
+ * Invariant: copy.json says whether the consistent ("whole") content is in the files or in their snapshots, and is
+ * synced before the other of the two changes.
  */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
@@ -42,32 +44,35 @@ const recordSchema = z.object({
   version: z.literal(1),
   id: z.string(),
   point: z.unknown().transform((value) => pointShape(value, 'point')),
-  /** Its whole content: that of the point, in the files; in their snapshots; or in the files, which have taken writes in sync. */
+  /**
+   * Where the copy's consistent content is. With `point` the files still equal the recovery point. With `snapshots` it
+   * is in their internal snapshots. With `files` it is in the files, which have received synchronous writes.
+   */
   whole: z.enum(['point', 'snapshots', 'files']),
-  /** Of that content, or earlier. */
+  /** The time of the consistent content, or an earlier time. */
   atMs: z.number(),
-  /** The newest one. It is open while the daemon runs. */
+  /** The id of the latest session. The session is open while the daemon runs. */
   session: z.string().optional(),
-  /** In base64, if they are newer than those of the point. */
+  /** The firmware variables in base64, if they are newer than the recovery point's variables. */
   variables: z.string().optional(),
 })
 
 type CopyRecord = z.infer<typeof recordSchema>
-/** `name`: of its folder. */
+/** A copy that this host stores: the name of its folder, and its copy.json. */
 type Held = { readonly name: string; readonly record: CopyRecord }
 
 type Options = {
-  /** That of the machine folders. */
+  /** The folder that contains the machine folders. */
   readonly machines: string
   readonly disks: QemuDisks
-  /** As `copyPorts` of the configuration. */
+  /** The ports on which copies may listen, from the configuration key `copyPorts`. */
   readonly ports: string
 }
 
-/** The address of this host by which a peer reaches it. */
+/** Returns the address at which a peer can reach this host. */
 type AddressFor = (peer: PeerId) => Promise<string>
 
-/** In two steps, because the network is opened later. */
+/** Loads this host's copies. Returns a function that completes the setup, because the network is opened later. */
 export async function openCopies(options: Options): Promise<(addressFor: AddressFor) => Copies> {
   const files = new CopyFiles(options)
   const [inTurn, inTurnToMake, inTurnToLoad] = [turnsByKey<VmId>(), turnsByKey<VmId>(), turns()]
@@ -80,7 +85,8 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
   return (addressFor) => ({
     of: (vm) => files.describe(vm),
     all: () => [...files.held.keys()].flatMap((vm) => files.describe(vm) ?? []),
-    // A base may take hours, for which a `close` of the earlier copy does not wait.
+    // Creation has its own queue. Writing a base may take hours, and a `close` of the earlier copy must not wait for
+    // that.
     create: withDone((id: string, point: Point) =>
       inTurnToMake(point.vm, async () => {
         const made = await files.make(id, point)
@@ -106,7 +112,10 @@ class CopyFiles {
   readonly held = new Map<VmId, Held>()
   readonly #options: Options
   readonly #disks: QemuDisks['copies']
-  /** Of copies in pools, by name: the time of the last write, as of the last `describe`. A pool is never read synchronously. */
+  /**
+   * The cached time of the last write to each copy in a pool, by folder name. `describe` refreshes it in the
+   * background, because a pool is never read synchronously.
+   */
   readonly #written = new Map<string, { atMs: number; asking: Promise<void> | undefined }>()
   #lastNumber = 0
 
@@ -115,7 +124,10 @@ class CopyFiles {
     this.#disks = options.disks.copies
   }
 
-  /** A folder with a damaged record is no copy. It stays until the VM gets another. Called again when a pool returns. */
+  /**
+   * Reads the records of the copies, at startup and whenever a pool returns. A folder with a damaged record is ignored,
+   * and stays until the VM gets another copy.
+   */
   async load(): Promise<void> {
     for (const name of this.#disks.names().toSorted((a, b) => numberOf(a) - numberOf(b))) {
       const earlier = this.held.get(name.slice(0, name.indexOf('.')))
@@ -125,7 +137,8 @@ class CopyFiles {
         readJsonWithSum(text, []),
       )
       if (record === undefined) continue
-      // A crash came before the earlier one was deleted. If that fails again, no guest is kept from starting.
+      // An older copy of the VM remains after a crash. A failure to delete it is ignored, so that it keeps no guest
+      // from starting.
       if (earlier !== undefined) await this.#delete(record.point.vm, [earlier.name]).catch(() => {})
       this.held.set(record.point.vm, { name, record })
       if (this.#disks.isPooled(name)) await this.#askWritten({ name, record })
@@ -139,7 +152,7 @@ class CopyFiles {
     const disks = this.#disks.disksOf(held.name) ?? []
     const momentOf = (): number => this.#momentOf(held)
     if (this.#disks.isPooled(held.name)) void this.#askWritten(held)
-    // Copies are listed several times a second, and their times are seldom read.
+    // `atMs` is computed on demand, because copies are listed several times a second and their times are seldom read.
     return {
       vm,
       id,
@@ -186,11 +199,12 @@ class CopyFiles {
     return { name, record }
   }
 
-  /** Deletes the earlier folders of the VM; without `next`, all of them. */
+  /** Makes `next` the VM's copy and deletes its older copies. Without `next`, all copies of the VM are deleted. */
   async replace(vm: VmId, next: Held | undefined): Promise<void> {
     const below = next === undefined ? Infinity : numberOf(next.name)
     const earlier = this.#disks.names().filter((name) => name.startsWith(`${vm}.`) && numberOf(name) < below)
-    // Its folder has its name, so it is the copy also after a crash. A `remove` may have come in between.
+    // The new folder already has its final name, so it would count as the copy after a crash too. But a `remove` may
+    // have deleted it meanwhile.
     if (next !== undefined && this.#disks.disksOf(next.name) !== undefined) this.held.set(vm, next)
     await this.#delete(vm, earlier)
   }
@@ -224,14 +238,17 @@ class CopyFiles {
     if (found !== session)
       throw new GodwitError({ code: 'STALE', what: 'the session', expected: session, found: found ?? 'none' })
     const wasSettled = held.record.whole === 'files'
-    // Also the second time: the sync of the first may have failed.
+    // A repeated call writes the record again, because the sync of the first call may have failed.
     await this.#change(vm, { whole: 'files', atMs: Date.now() })
     if (wasSettled) return
-    // Snapshots that are left only take room, until the next `open` or `promote`.
+    // A failed deletion is ignored. Leftover snapshots only take space until the next `open` or `promote`.
     await withDaemon(daemon, vm, (qmp) => deleteServedSnapshots(qmp, this.#exported(held))).catch(() => {})
   }
 
-  /** As in ../disks/merging/upkeep.ts. */
+  /**
+   * Runs a merge step with the daemon that writes a copy, if it runs (`DiskSet.withWriter` in
+   * ../disks/merging/upkeep.ts).
+   */
   async withWriter(
     vm: VmId,
     name: string,
@@ -246,7 +263,7 @@ class CopyFiles {
   async keepVariables(vm: VmId, id: string, variables: Uint8Array): Promise<void> {
     if (this.needed(vm).record.id !== id)
       throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name: id })
-    // Damaged ones would fail the takeover.
+    // The variables are validated here, because damaged variables would make the takeover fail.
     unpackState(variables)
     await this.#change(vm, { variables: Buffer.from(variables).toString('base64') })
   }
@@ -282,7 +299,7 @@ class CopyFiles {
     this.held.set(vm, { name, record })
   }
 
-  /** The disks that a guest can write. */
+  /** Returns the copy's disks that the guest can write, which excludes CD-ROMs and unused slots. */
   #exported({ name, record: { point } }: Held): Exported[] {
     const [spec, folder] = [specOf(point), this.#disks.folder(name)]
     return point.disks.flatMap((disk, slot) =>
@@ -295,7 +312,7 @@ class CopyFiles {
   }
 }
 
-/** A VM id contains no dot. */
+/** Returns the number in a folder name `<vm>.<n>`. A VM id contains no dot. */
 const numberOf = (name: string): number => Number(name.slice(name.indexOf('.') + 1)) || 0
 
 const writeRecord = (folder: string, record: CopyRecord): Promise<void> =>

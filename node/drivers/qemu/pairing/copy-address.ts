@@ -1,4 +1,7 @@
-/** How the VM's host reaches a copy: the address on which the copy listens, the names of its disks, and their key. */
+/**
+ * Defines how a VM's host reaches a synchronous copy: the listen address, the NBD export names, and the TLS pre-shared
+ * key.
+ */
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
@@ -7,12 +10,12 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import type { Qmp } from '../qmp.ts'
 
-/** A connected UDP socket sends nothing, so any port will do. */
+/** The port for a route lookup. Connecting a UDP socket sends nothing, so any port will do. */
 const ANY_PORT = 9
 
 /**
- * A copy listens on one address only: the source address of the route to that host, unless this peer is configured to listen on other
- * addresses only.
+ * Returns the single address on which a copy listens for `host`. It is the source address of the route to `host`,
+ * unless this peer is configured to listen on other addresses only.
  *
  * @param listen The multiaddrs of this peer's configuration.
  */
@@ -29,12 +32,12 @@ export async function addressToward(host: string, listen: readonly string[]): Pr
 export const exportName = (session: string, slot: number): string => `${session}-${slot}`
 
 const KEY_USER = 'godwit'
-/** QEMU takes a folder, and reads the key from a file of this name. */
+/** Returns the path of the pre-shared key file. QEMU is given only the folder, and expects this file name. */
 export const keyFileIn = (folder: string): string => join(folder, 'keys.psk')
 export const writeKey = (folder: string, key: string): Promise<void> =>
   writeFile(keyFileIn(folder), `${KEY_USER}:${key}\n`, { mode: 0o600 })
 
-/** A folder in which QEMU can read a file, and the user that it runs as, if not the peer's. */
+/** A folder from which QEMU can read a key file, and QEMU's user if it differs from the peer's user. */
 export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
 type Key = {
   readonly id: string
@@ -43,7 +46,10 @@ type Key = {
   readonly priority?: string
 }
 
-/** Replaces the object of that id. A client reads its key only once, so the file stays only for a server. */
+/**
+ * Gives QEMU a TLS pre-shared key, replacing any object with the same id. A client reads its key only once, so the key
+ * file is kept only for a server.
+ */
 export async function addKey(qmp: Qmp, { key, ...terms }: Key, { folder, user }: KeyPlace): Promise<void> {
   const [path, { endpoint, id }] = [keyFileIn(folder), terms]
   await qmp.execute('object-del', { id }).catch(() => {})

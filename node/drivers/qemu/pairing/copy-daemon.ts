@@ -1,9 +1,11 @@
 /**
- * The qemu-storage-daemon that takes the writes of one session of a copy. It runs as a guest does, so it outlives the peer:
+ * Starts and stops the qemu-storage-daemon that receives the writes of one session of a synchronous copy. The daemon
+ * runs under a keeper like a guest, so it outlives the peer:
  *
  *   keeper.sh ──▶ copy-sockets.pl ──▶ confine.sh ──▶ qemu-storage-daemon
  *
- * Its folder exists from before its start until after its end. Besides the keeper's files it has `keys.psk`, `port`, `cgroup` and `qmp.sock`.
+ * Its folder exists from before its start until after its end. Besides the keeper's files it has `keys.psk`, `port`,
+ * `cgroup` and `qmp.sock`.
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises'
@@ -28,23 +30,32 @@ import { exportName, keyFileIn, writeKey } from './copy-address.ts'
 
 const PROGRAM = 'qemu-storage-daemon'
 const SOCKETS = join(import.meta.dirname, 'copy-sockets.pl')
-/** It adds to a failover. A daemon that is killed loses nothing that was flushed, and only leaves some clusters unused. */
+/**
+ * The time that the daemon gets to quit before it is killed. It is short because it delays a failover. A killed daemon
+ * loses no flushed data, and only leaks some clusters.
+ */
 const QUIT_MS = 300
 
-/** Freed clusters are used again. To punch a hole for each would hold up the guest while a snapshot is deleted. */
+/**
+ * The qcow2 option that keeps a deleted snapshot's clusters allocated for reuse. Punching a hole for each cluster would
+ * stall the guest during the deletion.
+ */
 export const NO_HOLES = { 'pass-discard-snapshot': false }
 
 export type Exported = { readonly slot: number; readonly path: string }
 
 type Terms = Omit<CopyAddress, 'port'> & {
-  /** Of the VM, for errors. */
+  /** The name of the VM, for error messages. */
   readonly name: string
   readonly disks: readonly Exported[]
-  /** As `copyPorts` of the configuration. */
+  /** The ports on which the daemon may listen, from the configuration key `copyPorts`. */
   readonly ports: string
 }
 
-/** No daemon of the folder may run. After a failure none does. @returns Its port, once it serves every disk. */
+/**
+ * Starts a copy's daemon, and returns its port once it serves every disk. No daemon may be running for this folder, and
+ * a failed start leaves none running.
+ */
 export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<number> {
   const { host, key, name, ports } = terms
   const [missing] = missingTools(COPY_TOOLS)
@@ -68,7 +79,7 @@ export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<
     const args = [SOCKETS, host, ports, folder.file('port'), folder.qmp, ...command]
     const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'perl', args })
     await poll(READY_MS, async () => (await exists(folder.file('port'))) || !(await isAlive(processes.guest)))
-    // The monitor is its last option.
+    // The monitor is the daemon's last option, so an answer on QMP proves that all exports are ready.
     const qmp = await connectQmp(folder.qmp, name, READY_MS).catch(() => undefined)
     if (qmp === undefined) throw await startFailure(folder, name, 'the daemon of its copy does not answer')
     qmp.close()
@@ -117,13 +128,16 @@ export async function withDaemon(
 const lentFolder = async (disks: readonly Exported[]): Promise<string> =>
   join(await realpath(dirname(disks[0]?.path ?? '')), 'daemon.lent')
 
-/** For a merge. @param disks Those that the daemon serves. */
+/**
+ * Returns the handle through which a merge changes the daemon's block graph.
+ * @param disks The disks that the daemon serves.
+ */
 export async function writerOf(qmp: Qmp, disks: readonly Exported[]): Promise<Writer> {
   const confinement = await serverConfinement(await lentFolder(disks))
   return { qmp, lend: (...terms) => lendFile(confinement, ...terms), options: NO_HOLES }
 }
 
-/** Resolves when no daemon of the folder writes, or will. */
+/** Stops a copy's daemon and deletes its folder. Once this resolves, no daemon of that folder can write any more. */
 export async function endDaemon(folder: MachineFolder, name: string): Promise<void> {
   if (!(await exists(folder.path))) return
   const daemon = (await readProcesses(folder))?.guest
@@ -131,7 +145,7 @@ export async function endDaemon(folder: MachineFolder, name: string): Promise<vo
     await signalProcess(daemon, 'SIGTERM')
     if (!(await poll(QUIT_MS, async () => !(await isAlive(daemon))))) await signalProcess(daemon, 'SIGKILL')
   }
-  // The lock is free only when its last thread has ended.
+  // The lock proves that the daemon is gone, because it is released only when the last thread has ended.
   if (!(await revokePermit(folder, LOCK_SECONDS)))
     throw qemuFailure(name, `the daemon of its copy has not ended within ${LOCK_SECONDS} s`)
   void removeGroup(await readFile(folder.file('cgroup'), 'utf8').catch(() => ''))

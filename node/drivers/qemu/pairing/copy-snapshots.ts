@@ -1,6 +1,7 @@
 /**
- * The last whole content of a copy that catches up: a snapshot inside each qcow2 file. To make, apply or delete one copies no data, and
- * takes time only for the file's tables. A crash in between leaves clusters unused, and both contents as they were.
+ * Preserves the last consistent content of a copy during a catch-up, as an internal snapshot in each qcow2 file.
+ * Creating, applying or deleting a snapshot copies no data, and takes time only for the file's tables. A crash during
+ * such an operation leaks clusters, but leaves both contents unchanged.
  */
 import { resolve } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
@@ -11,10 +12,16 @@ import { lastErrorLine, runTool } from '../../common/tools.ts'
 import { type Exported, NO_HOLES } from './copy-daemon.ts'
 
 const NAME = 'whole'
-/** Each TiB of data has 128 MiB of tables, which a slow disk reads and writes in small pieces. */
+/**
+ * The timeout for a snapshot operation. Each TiB of data has 128 MiB of tables, which a slow disk reads and writes in
+ * small pieces.
+ */
 const SNAPSHOT_MS = 600_000
 
-/** This and the next two are for files that no daemon has open. */
+/**
+ * Replaces the internal snapshot of each disk. Like `applySnapshots` and `deleteSnapshots`, it requires that no daemon
+ * has the files open.
+ */
 export async function takeSnapshots(disks: readonly Exported[]): Promise<void> {
   await deleteSnapshots(disks)
   for (const { path } of disks) await snapshot('-c', path)
@@ -28,7 +35,7 @@ export async function deleteSnapshots(disks: readonly Exported[]): Promise<void>
   for (const { path } of disks) if (await hasSnapshots(path)) await snapshot('-d', path)
 }
 
-/** Writes to a disk wait meanwhile. */
+/** Deletes the snapshots through the running daemon. Writes to a disk wait meanwhile. */
 export async function deleteServedSnapshots(qmp: Qmp, disks: readonly Exported[]): Promise<void> {
   const nodes = await nodesOf(qmp)
   for (const { slot } of disks)

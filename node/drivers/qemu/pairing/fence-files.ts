@@ -1,23 +1,26 @@
-/** The files through which the peer and a keeper agree on a guest's fence (keeper.sh). */
+/**
+ * Reads and writes the files through which the peer and a keeper (keeper.sh) coordinate a guest's fence, which freezes
+ * the guest when its lease ends.
+ */
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { isAlive, isStopped } from '../../../base/processes.ts'
 import type { MachineFolder, Processes } from '../../common/machine-folder.ts'
 
 export type FenceState = {
-  /** False for a keeper that an earlier version has started. */
+  /** Whether the keeper supports fencing. A keeper that an earlier release has started does not. */
   readonly canFence: boolean
-  /** The keeper's watcher runs. */
+  /** Whether the keeper's watcher process, which enforces the lease, is running. */
   readonly isFenced: boolean
   readonly isFrozen: boolean
 }
 
-/** Why a guest gets neither a fence nor a copy. */
+/** The reason why a guest that an earlier release has started gets neither a fence nor a synchronous copy. */
 export const EARLIER = 'an earlier version of godwit has started it; restart or move it'
 
 export const UNFENCED: FenceState = { canFence: true, isFenced: false, isFrozen: false }
 
-/** Never fails. */
+/** Returns the state of a guest's fence. It never fails. */
 export async function readFence(folder: MachineFolder, { guest, keeper }: Processes): Promise<FenceState> {
   const [[able], [pid = 0, startTime = 0]] = await Promise.all([
     numbersIn(folder.file('keeper')),
@@ -27,7 +30,10 @@ export async function readFence(folder: MachineFolder, { guest, keeper }: Proces
   return { canFence: able === keeper.pid, isFenced, isFrozen: isFenced && (await isStopped(guest)) }
 }
 
-/** In place and always of one length, so that a renewal needs no room on a full disk, and makes no file system flush. */
+/**
+ * Writes the end of a guest's lease to the fence file. The write is in place and of fixed length, so that a renewal
+ * needs no space on a full disk and triggers no file system flush.
+ */
 export async function writeFence(folder: MachineFolder, untilMs: number | undefined): Promise<void> {
   const half = String(untilMs === undefined ? 'none' : Math.max(0, Math.floor(untilMs))).padStart(20)
   await using file = await open(folder.file('fence'), constants.O_WRONLY | constants.O_CREAT, 0o600)

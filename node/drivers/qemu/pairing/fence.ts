@@ -1,10 +1,12 @@
 /**
- * `Links.fence` for QEMU. The peer only writes a time; the keeper's watcher freezes and thaws the guest by signal (keeper.sh):
+ * Implements `Links.fence` for QEMU. The peer only writes the time at which the lease ends; the keeper's watcher
+ * freezes and thaws the guest by signal (keeper.sh):
  *
  *   no watcher ──a time, and SIGUSR1──▶ running ◀──a later time── frozen
  *        ▲◀─────────── lifted ──────────┘    └──the time is over──▶
  *
- * `Clock.nowMs` and the watcher both count as /proc/uptime does. The first may lag by up to a second, which only shortens a lease.
+ * `Clock.nowMs` and the watcher both count as /proc/uptime does. `Clock.nowMs` may lag by up to a second, which only
+ * shortens a lease.
  */
 import { uptime } from 'node:os'
 import type { VmId } from '../../../../protocols/ids.ts'
@@ -17,13 +19,16 @@ import { programsOf } from '../../common/tools.ts'
 import { turnsByKey, waitFor, withDone } from '../../common/waits.ts'
 import { EARLIER, readFence, writeFence } from './fence-files.ts'
 
-/** The watcher starts within milliseconds and looks ten times a second; a busy host may need seconds. */
+/**
+ * The time to wait for the keeper's watcher to react. It starts within milliseconds and polls ten times a second, but
+ * may need seconds on a busy host.
+ */
 const WATCHER_MS = 5_000
 
 const NO_PERL = 'its host has no Perl; install the package perl-base'
 
 export type Fences = Pick<Links, 'fence'> & {
-  /** As in `Link`. */
+  /** Returns whether a lease is being enforced on the VM's guest (`Link.isFenced`). */
   readonly isFenced: (vm: VmId) => boolean
   readonly whyUnable: (vm: VmId) => string | undefined
 }
@@ -41,7 +46,8 @@ export function openFences(guests: QemuHypervisor): Fences {
     await moveFence(vm, guests.folderOf(vm), untilMs, whyNot)
     const guest = guests.watched(vm)
     if (guest !== undefined) return guest.process.readFence()
-    // It may be in the middle of its adoption, for which a renewal does not wait.
+    // The guest may still be in the middle of its adoption. A lease renewal must not wait for that, so the state is
+    // read in the background.
     void guests.guestOf(vm).then((found) => found?.process.readFence())
   }
 
@@ -52,7 +58,10 @@ export function openFences(guests: QemuHypervisor): Fences {
   }
 }
 
-/** Resolves when the guest is as the time says, or has ended. */
+/**
+ * Sets the end of a guest's lease, or lifts the fence. Resolves when the guest is frozen or running accordingly, or has
+ * ended.
+ */
 async function moveFence(
   vm: VmId,
   folder: MachineFolder,

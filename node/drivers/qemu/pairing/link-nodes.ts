@@ -1,17 +1,18 @@
 /**
- * The nodes in a guest's QEMU that link its disks to their copy. For disk 0:
+ * Manages the block nodes in a guest's QEMU that link its disks to their synchronous copy. For disk 0:
  *
  *   device ─ [pair0-filter] ─ pair0 ─┬─ [disk0-filter] ─ disk0      a filter exists during a catch-up, or a capture (../disks/captures/frozen-disks.ts)
  *                  └─ fill0          └─ replica0                    two NBD connections to the same export
  *
- * `pair0` is a quorum of two: a write or flush succeeds on both disks, or QEMU pauses the guest and repeats it after `cont`. QEMU's mirror
- * job would not do: it passes on no flush, and lets the guest go on when its target dies.
+ * `pair0` is a quorum of two: a write or flush succeeds on both disks, or QEMU pauses the guest and repeats it after
+ * `cont`. QEMU's mirror job would not do: it passes on no flush, and lets the guest go on when its target dies.
  *
- * The guest is paired first, and a backup job then sends the blocks that differ. The job copies a block before the guest overwrites it,
- * and that write goes to both disks. So one round is enough however busy the guest is, and no block is sent twice.
+ * The guest is paired first, and a backup job then sends the blocks that differ. The job copies a block before the
+ * guest overwrites it, and that write goes to both disks. So one round is enough however busy the guest is, and no
+ * block is sent twice.
  *
- * Invariant: these nodes tell the next process of the peer all that it needs. `fill0` is added before `pair0`, and deleted only when the
- * copy has caught up, or after `pair0`.
+ * Invariant: these nodes tell a restarted peer all that it needs. `fill0` is added before `pair0`, and deleted only
+ * when the copy has caught up, or after `pair0`.
  */
 import { z } from 'zod'
 import type { CopyAddress } from '../../pairing.ts'
@@ -21,18 +22,24 @@ import type { Qmp } from '../qmp.ts'
 import { waitFor } from '../../common/waits.ts'
 import { addKey, type KeyPlace } from './copy-address.ts'
 
-/** An empty node that exists while the CPUs are stopped for the link. Unlike a file it needs no room on a disk. */
+/**
+ * The name of an empty block node that marks that the CPUs were paused for the link. Unlike a marker file, it needs no
+ * disk space.
+ */
 export const PAUSE = 'pair-pause'
 export const IS_CONNECTION = /^(replica|fill)\d+$/
 const IS_LINK = /^((replica|fill|pair|parked)\d+|pair-pause)$/
 const KEY = 'pair-key'
-/** QEMU holds up the guest while it connects. */
+/** The timeout for connecting to a copy. It is short because QEMU stalls the guest while it connects. */
 const CONNECT_SECONDS = 2
-/** A job whose connection is cut ends once its reads of the local disk have. */
+/**
+ * The timeout for ending a catch-up job. A job whose connection is cut ends once its reads of the local disk have
+ * finished.
+ */
 const JOB_MS = 30_000
 const EIO = 5
 
-/** Of one disk's copy. */
+/** The NBD export of one disk's synchronous copy. */
 export type Export = {
   readonly slot: number
   readonly host: string
@@ -42,7 +49,7 @@ export type Export = {
 
 export const STUCK = 'its copy completes no write'
 
-/** @param error In QEMU's words. */
+/** Turns QEMU's error text for a failed write to the copy into a reason for the operator. */
 export const whyFailed = (error: string): string =>
   /No space left/.test(error) ? 'the disk of its copy is full' : `a write to its copy has failed: ${error}`
 
@@ -54,14 +61,17 @@ export const slotOfDevice = (qdev: string | undefined): number[] =>
     ?.slice(1)
     .map(Number) ?? []
 
-/** Of the disks that the guest can write to. */
+/** Returns the slots of the disks that the guest can write to. */
 export const slotsOf = async (qmp: Qmp, timeoutMs?: number): Promise<number[]> =>
   z
     .array(z.object({ qdev: z.string().optional() }))
     .parse(await qmp.execute('query-block', {}, timeoutMs))
     .flatMap(({ qdev }) => slotOfDevice(qdev))
 
-/** Otherwise the guest would see the errors of its copy. It cannot be changed while the guest runs. */
+/**
+ * Returns whether QEMU pauses the guest on an I/O error of these disks. Otherwise the guest would see the errors of its
+ * copy. This policy cannot be changed while the guest runs.
+ */
 export async function stopsAtErrors(qmp: Qmp, slots: readonly number[], timeoutMs: number): Promise<boolean> {
   for (const slot of slots)
     if ((await qmp.execute('qom-get', { path: deviceOf(slot), property: 'rerror' }, timeoutMs)) !== 'stop')
@@ -72,7 +82,10 @@ export async function stopsAtErrors(qmp: Qmp, slots: readonly number[], timeoutM
 export const linkNodesAmong = (nodes: readonly DiskNode[]): string[] =>
   nodes.map((node) => node['node-name']).filter((name) => IS_LINK.test(name))
 
-/** Undefined unless each disk is paired and has caught up, and nothing is half done. */
+/**
+ * Returns the exports to which the disks are linked. Returns undefined unless every disk is paired and has caught up,
+ * and no change of the link is half done.
+ */
 export function exportsAmong(nodes: readonly DiskNode[], slots: readonly number[]): Export[] | undefined {
   const names = linkNodesAmong(nodes)
   const exports = slots.flatMap((slot) => {
@@ -85,7 +98,10 @@ export function exportsAmong(nodes: readonly DiskNode[], slots: readonly number[
   return exports.length === slots.length && names.length === 2 * slots.length ? exports : undefined
 }
 
-/** Without `reconnect-delay`, so that a request fails as soon as its connection has. */
+/**
+ * Returns the options of an NBD node that connects to a copy. `reconnect-delay` is omitted, so that a request fails as
+ * soon as its connection fails.
+ */
 const connectionOf = (
   kind: 'replica' | 'fill',
   { host, name, port, slot }: Export,
@@ -111,22 +127,25 @@ export async function connect(
     for (const each of exports) await qmp.execute('blockdev-add', connectionOf(kind, each))
 }
 
-/** QEMU has no command to flush a node, but does so when it reopens one. The guest stands still meanwhile. */
+/** Flushes the copy's disks by reopening their NBD nodes, because QEMU has no flush command. The guest stalls meanwhile. */
 export async function flush(qmp: Qmp, kind: 'replica' | 'fill', exports: readonly Export[]): Promise<void> {
   for (const each of exports) await qmp.execute('blockdev-reopen', { options: [connectionOf(kind, each)] })
 }
 
 const instancesSchema = z.array(z.looseObject({ 'node-name': z.string().default('') }))
 
-/** Makes all requests to the copy fail, for good. Works while QEMU waits for one of them, and answers nothing else. */
+/**
+ * Yanks the connections to the copy, so that all its requests fail permanently. This works even while QEMU is blocked
+ * on such a request and answers no other command.
+ */
 export async function cut(qmp: Qmp): Promise<void> {
   for (const { type, 'node-name': name } of instancesSchema.parse(await qmp.executeAtOnce('query-yank')))
     if (IS_CONNECTION.test(name))
-      // The connection may have ended since.
+      // A failure is ignored, because the connection may have ended since the query.
       await qmp.executeAtOnce('yank', { instances: [{ type, 'node-name': name }] }).catch(() => {})
 }
 
-/** Of a guest whose CPUs are stopped. */
+/** Attaches each disk's device to a quorum of the local disk and its copy. The guest's CPUs must be paused. */
 export async function plugPairs(qmp: Qmp, slots: readonly number[]): Promise<void> {
   const nodes = await nodesOf(qmp)
   for (const slot of slots) {
@@ -143,7 +162,10 @@ export async function plugPairs(qmp: Qmp, slots: readonly number[]): Promise<voi
   }
 }
 
-/** Of a guest whose CPUs are stopped. Goes on from wherever this or `plugPairs` has ended. */
+/**
+ * Attaches each device directly to its local disk again. The guest's CPUs must be paused. It also recovers from an
+ * interrupted `plugDisks` or `plugPairs`.
+ */
 export async function plugDisks(qmp: Qmp, slots: readonly number[]): Promise<void> {
   const nodes = await nodesOf(qmp)
   const names = linkNodesAmong(nodes)
@@ -168,7 +190,10 @@ export const remove = (qmp: Qmp, node: string): Promise<unknown> =>
 const plug = (qmp: Qmp, slot: number, node: string): Promise<unknown> =>
   qmp.execute('qom-set', { path: deviceOf(slot), property: 'drive', value: node })
 
-/** A disk has one writer, so its device lets go of it first. Each request to the parked device fails, which pauses the guest. */
+/**
+ * Attaches a device to a dummy node, because a disk allows only one writer and the device must release it first. Each
+ * request to the dummy node fails, which pauses the guest.
+ */
 async function park(qmp: Qmp, slot: number, nodes: readonly DiskNode[]): Promise<void> {
   const named = (name: string): DiskNode | undefined => nodes.find((node) => node['node-name'] === name)
   if (named(`parked${slot}`) === undefined)
@@ -181,7 +206,10 @@ async function park(qmp: Qmp, slot: number, nodes: readonly DiskNode[]): Promise
   await plug(qmp, slot, `parked${slot}`)
 }
 
-/** QEMU refuses a writer under the filter of a capture, which may begin or end at any time. */
+/**
+ * Calls `use` with a disk's top node, or with the filter of a capture above that node. Both are tried, because QEMU
+ * refuses a writer under the filter, and a capture may begin or end at any time.
+ */
 function withTopOf(
   nodes: readonly DiskNode[],
   slot: number,
@@ -201,7 +229,7 @@ const jobsSchema = z.array(
 )
 type Job = z.infer<typeof jobsSchema>[number]
 
-/** Those of a catch-up, which have the names of their targets. */
+/** Returns the backup jobs of a catch-up, which are named after their target nodes. */
 export const jobsOf = async (qmp: Qmp): Promise<Job[]> =>
   jobsSchema.parse(await qmp.execute('query-jobs')).filter(({ id }) => IS_CONNECTION.test(id))
 

@@ -1,20 +1,27 @@
 /**
- * Notices that the server of a copy is dead or hangs, also under a guest that writes nothing. QEMU reports neither, and would hold up the
- * guest for any question that it passed on. So the peer itself connects, waits for NBD's greeting, and leaves.
+ * Detects that a copy's NBD server is dead or hung, even while the guest writes nothing. QEMU reports neither case, and
+ * any probe through QEMU would stall the guest. So the peer itself connects, waits for the NBD greeting, and
+ * disconnects.
  *
- * A server that greets may take much longer for a write: its host is busy, not gone.
+ * A server that sends its greeting counts as alive even if its writes are slow, because its host is only busy.
  */
 import { connect } from 'node:net'
 
 const ASK_MS = 500
-/** The guest may have been waiting for this many intervals, 2 s. They are counted, so that a peer that was held up blames no server. */
+/**
+ * The number of silent intervals after which the server counts as lost. The guest may stall for that long, 2 s.
+ * Intervals are counted instead of time, so that a stalled peer does not blame the server.
+ */
 const SILENT_MAX = 4
 /** The client's flags (fixed newstyle), and the option NBD_OPT_ABORT. Without them the server logs an error. */
 const GOODBYE = Buffer.from('\0\0\0\x01IHAVEOPT\0\0\0\x02\0\0\0\0', 'latin1')
 
 type Server = { readonly host: string; readonly port: number }
 
-/** Until `signal` aborts. @returns Resolves at the first greeting, and never without one. */
+/**
+ * Probes a copy's server until `signal` aborts, and calls `lost` if the server is gone. The result resolves at the
+ * first greeting, and stays pending without a greeting.
+ */
 export function watchServer(
   { host, port }: Server,
   signal: AbortSignal,

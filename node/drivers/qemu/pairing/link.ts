@@ -1,10 +1,10 @@
 /**
- * The link of one guest to its copy, with the states of node/drivers/pairing.ts.
+ * Manages the link between one guest and its synchronous copy, with the states of node/drivers/pairing.ts.
  *
  *   link-nodes.ts   what QEMU is told      noted-blocks.ts   what a catch-up sends      link-watch.ts   whether the copy lives
  *
- * A link that fails is cut at once. That frees a QEMU that waits for the copy, and lets no write through: each one fails in the quorum,
- * and pauses the guest.
+ * A link that fails is cut at once. That frees a QEMU that waits for the copy, and lets no write through: each write
+ * fails in the quorum, and pauses the guest.
  *
  * Invariant: only `unpair`, and a `pair` that fails, plug a guest's own disks back in.
  */
@@ -45,38 +45,45 @@ import {
   trackedAmong,
 } from './noted-blocks.ts'
 
-/** A QEMU that hangs must not hold up the adoption of other guests. */
+/** The timeout for querying the link's state from QEMU. A hung QEMU must not delay the adoption of other guests. */
 const FIND_MS = 3_000
 /**
- * A catch-up also sends what was written in up to two of these before the failure. Linux flushes this often, so the link rarely needs a
- * flush of its own. A copy whose disk hangs is noticed here, when QEMU does not answer.
+ * The interval at which flushed blocks are dropped from the dirty bitmaps. A catch-up therefore resends the writes of
+ * up to two intervals before the failure. Linux flushes at this interval too, so the link rarely needs its own flush.
+ * This step also detects a copy whose disk hangs, because QEMU then does not answer.
  */
 const FORGET_MS = 5_000
 
 type LinkedGuest = {
   readonly name: string
   readonly keyPlace: KeyPlace
-  /** @throws GodwitError HYPERVISOR when QEMU does not answer, or is frozen. */
+  /**
+   * Returns the guest's QMP connection.
+   * @throws GodwitError HYPERVISOR when QEMU does not answer, or is frozen.
+   */
   readonly connected: () => Promise<Qmp>
-  /** As `connected`, once QEMU has the disks. @throws GodwitError BUSY or ILLEGAL_STATE during a move. */
+  /**
+   * Returns the guest's QMP connection once QEMU's disks are active.
+   * @throws GodwitError BUSY or ILLEGAL_STATE during a move.
+   */
   readonly withDisks: () => Promise<Qmp>
-  /** No other command stops or starts the CPUs meanwhile. */
+  /** Runs `work` in the guest's command queue, so that no other command pauses or resumes the CPUs meanwhile. */
   readonly inTurn: (work: () => Promise<void>) => Promise<void>
-  /** What `seen` makes of the guest's state may have changed. */
+  /** Makes the guest read its run state again. It is called when the result of `GuestLink.seen` may have changed. */
   readonly refresh: () => void
 }
 
 export class GuestLink {
   onChange: () => void = () => {}
   readonly #guest: LinkedGuest
-  /** One change of the link at a time. */
+  /** Serialises the changes of the link. */
   readonly #inTurn = turns()
-  /** Counts as broken until QEMU has reported its nodes. */
+  /** The state of the link, which counts as broken until QEMU has reported its block nodes. */
   #link: Omit<Link, 'isFenced'> = { state: 'broken', why: 'its QEMU does not answer', tracks: undefined }
   #found: Promise<void> | undefined
-  /** Aborted when the link is cut. */
+  /** The controller that is aborted when the link is cut. */
   #session = new AbortController()
-  /** QEMU has the node PAUSE. */
+  /** Whether the link has paused the guest's CPUs, as the marker node PAUSE records in QEMU. */
   #hasStopped = false
 
   constructor(guest: LinkedGuest) {
@@ -87,7 +94,7 @@ export class GuestLink {
     return this.#link
   }
 
-  /** Whether a disk error may be one of the copy. */
+  /** Whether the link is catching up or broken, so that a disk error may come from the copy. */
   get isUnsteady(): boolean {
     return this.#found !== undefined && ['catching-up', 'broken'].includes(this.#link.state)
   }
@@ -97,7 +104,7 @@ export class GuestLink {
     return this.#found !== undefined
   }
 
-  /** Learns the link from QEMU, once. Never fails: the next call tries again. */
+  /** Reads the link's state from QEMU, once. It never rejects: after a failure, the next call tries again. */
   find(): Promise<void> {
     return (this.#found ??= this.#find().catch(() => (this.#found = undefined)))
   }
@@ -120,16 +127,16 @@ export class GuestLink {
     if (hasFailed) return this.#fail(qmp, 'a write failed while its peer was away')
     void this.#watch(qmp, exports[0])
     void this.#keepForgetting(qmp, exports)
-    // Events before the watch are lost.
+    // The status is checked again, because an error event from before the watch began would be lost.
     if ((await statusOf(qmp, FIND_MS).catch(() => '')) === 'io-error') this.#fail(qmp, 'a write has failed')
   }
 
-  /** After disks were grown, added or replaced. */
+  /** Reads again which copy the dirty bitmaps track. Call it after disks were grown, added or replaced. */
   async checkTracks(): Promise<void> {
     this.#set({ ...this.#link, tracks: trackedAmong(await nodesOf(await this.#guest.connected())) })
   }
 
-  /** A guest that waits for its link counts as running. */
+  /** Reads the guest's run state with `read`, but reports a guest that is paused only because of its link as running. */
   async seen(read: () => Promise<RunState | undefined>): Promise<RunState | undefined> {
     const [hadStopped, wasUnsteady] = [this.#hasStopped, this.isUnsteady]
     const state = await read()
@@ -138,18 +145,27 @@ export class GuestLink {
     return hadStopped || this.#hasStopped || (isError && (wasUnsteady || this.isUnsteady)) ? RUNNING : state
   }
 
-  /** Whether the guest goes on when it is unpaired. Call it in the guest's turn. */
+  /**
+   * Returns whether the guest is paused only because of its link, and will resume when it is unpaired. Call it within
+   * the guest's `inTurn`.
+   */
   async isWaiting(): Promise<boolean> {
     if (this.#hasStopped) return true
     return this.isUnsteady && (await statusOf(await this.#guest.connected())) === 'io-error'
   }
 
-  /** Before a reset, after which QEMU no longer tells why the guest was stopped. Call it in the guest's turn. */
+  /**
+   * Records that the guest is paused because of its link. Call it within the guest's `inTurn` before a reset, after
+   * which QEMU does not report why the guest was paused.
+   */
   async keepWaiting(): Promise<void> {
     if (await this.isWaiting()) await this.#markStop(await this.#guest.connected())
   }
 
-  /** Runs a change of the guest's nodes, while the link changes none. A catch-up is not waited for. */
+  /**
+   * Runs `work`, which changes the guest's block nodes, while the link changes no nodes. Throws BUSY instead of waiting
+   * for a catch-up.
+   */
   async whileSteady(work: () => Promise<void>): Promise<void> {
     const refuse = (): void => {
       if (this.isUnsteady)
@@ -215,7 +231,7 @@ export class GuestLink {
     await this.#inTurn(async () => (this.#link.state === 'broken' ? this.#dismantle() : undefined))
   }
 
-  /** The guest has ended, or is no longer watched. */
+  /** Cancels the link's catch-up and monitoring. Call it when the guest has ended, or the peer stops watching it. */
   close(): void {
     this.#session.abort(new GodwitError({ code: 'CANCELLED', what: 'the catch-up of a copy' }))
   }
@@ -232,7 +248,10 @@ export class GuestLink {
     this.#guest.refresh()
   }
 
-  /** After a failure the CPUs stay stopped, until `#dismantle`. A guest that was paused or asleep stays so. */
+  /**
+   * Runs `work` with the guest's CPUs paused. After a failure they stay paused until `#dismantle`. A guest that was
+   * already paused or suspended keeps that state.
+   */
   #whileStopped(qmp: Qmp, work: () => Promise<void>): Promise<void> {
     return this.#guest.inTurn(async () => {
       if (['running', 'io-error'].includes(await statusOf(qmp, FIND_MS))) {
@@ -240,7 +259,7 @@ export class GuestLink {
         await qmp.execute('stop')
       }
       await work()
-      // One that slept may have woken, and found its disk parked.
+      // A suspended guest may have woken meanwhile and hit an I/O error on the dummy node, so it is resumed too.
       if (this.#hasStopped || (await statusOf(qmp, FIND_MS)) === 'io-error') await qmp.execute('cont')
       if (this.#hasStopped) await remove(qmp, PAUSE).catch(() => {})
       this.#hasStopped = false
@@ -249,12 +268,12 @@ export class GuestLink {
 
   async #markStop(qmp: Qmp): Promise<void> {
     if (this.#hasStopped) return
-    // QEMU carries out a command that it answers too late.
+    // The flag is set first, because QEMU still executes a command whose answer has timed out.
     this.#hasStopped = true
     await qmp.execute('blockdev-add', { driver: 'null-co', 'node-name': PAUSE })
   }
 
-  /** Until the link is cut. Resolves when the copy's server has answered. */
+  /** Watches QEMU's error events and the copy's server until the link is cut. Resolves when the server has answered. */
   #watch(qmp: Qmp, server: Pick<Export, 'host' | 'port'>): Promise<void> {
     const [{ signal }, sinceMs] = [this.#session, performance.now()]
     const end = qmp.onEvent(({ atMs, data, name }: QmpEvent) => {
@@ -262,9 +281,9 @@ export class GuestLink {
         this.#link.state === 'catching-up',
         String(data['error'] ?? data['reason']),
       ]
-      // The job's filter fails a write without the quorum.
+      // During a catch-up, the backup job's filter can fail a write without any report from the quorum.
       if (name === 'BLOCK_IO_ERROR' && isCatchingUp) this.#fail(qmp, whyFailed(error))
-      // QEMU delays repeated reports by up to a second, so one may be of an earlier link.
+      // QEMU delays repeated reports by up to a second, so a report may belong to an earlier link.
       if (name !== 'QUORUM_REPORT_BAD' || atMs < sinceMs) return
       if (IS_CONNECTION.test(String(data['node-name']))) this.#fail(qmp, whyFailed(error))
       else if (isCatchingUp) this.#fail(qmp, `its own disk has failed: ${error}`)
@@ -277,7 +296,7 @@ export class GuestLink {
     const { signal } = this.#session
     let flushes: Flushes = new Map()
     const forget = async (): Promise<void> => {
-      // A frozen QEMU would not answer.
+      // The step is skipped while the fence has frozen QEMU, which would not answer.
       const answers = await this.#guest.connected().then(Boolean, () => false)
       if (answers && !signal.aborted) flushes = await forgetFlushed(qmp, exports, flushes, signal)
     }

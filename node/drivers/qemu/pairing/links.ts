@@ -1,4 +1,4 @@
-/** `Links` for QEMU, without the fence (fence.ts). Each guest has its own link (link.ts). */
+/** Implements `Links` for QEMU, except for the fence (fence.ts). Each guest has its own link (link.ts). */
 import type { VmId } from '../../../../protocols/ids.ts'
 import type { CopyAddress, Links } from '../../pairing.ts'
 import { wrongState } from '../../common/failures.ts'
@@ -9,7 +9,7 @@ import type { GuestLink } from './link.ts'
 
 export function openLinks(guests: QemuHypervisor, fences: Fences): Omit<Links, 'fence'> {
   const handlers: ((vm: VmId) => void)[] = []
-  /** Also subscribes the handlers to the link. Each new guest has a new one. */
+  /** Returns the link of a VM's guest and subscribes the handlers to it, because each new guest has a new link. */
   const linkOf = (vm: VmId): GuestLink | undefined => {
     const link = guests.watched(vm)?.link
     if (link !== undefined)

@@ -1,13 +1,14 @@
 /**
- * The blocks in which a guest's disks may differ from their copy. Each disk has one or more dirty bitmaps, which QEMU stores in its file
- * when the guest ends:
+ * Tracks the blocks in which a guest's disks may differ from their copy. Each disk has one or more dirty bitmaps, which
+ * QEMU stores in its file when the guest ends:
  *
  *   godwit-copy-<number>-<bytes of the disk>-<copy>
  *
- * A disk that was added or replaced has none, one that has grown has another size, and QEMU marks those of a crash as inconsistent.
+ * A disk that was added or replaced has no bitmap. A disk that has grown differs from the size in the name. After a
+ * crash QEMU marks the bitmaps as inconsistent.
  *
- * Invariant: together they have each block written since the copy's last flush. So an older bitmap is deleted only after a flush that
- * began when the newest existed.
+ * Invariant: together the bitmaps have each block written since the copy's last flush. So an older bitmap is deleted
+ * only after a flush that began when the newest bitmap existed.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
@@ -22,12 +23,18 @@ import type { Qmp } from '../qmp.ts'
 import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice, STUCK, whyFailed } from './link-nodes.ts'
 
 export const IS_NOTED = /^godwit-copy-(\d+)-(\d+)-(.+)$/
-/** On a pair, for its job. */
+/** The name of the bitmap on a quorum node that tells the catch-up job which blocks to send. */
 const ROUND = 'godwit-round'
-/** A guest's write may wait for the requests of the job, which have up to 1 MiB each. QEMU's default is 64. */
+/**
+ * The number of parallel requests of a catch-up job, instead of QEMU's default of 64. A guest's write may have to wait
+ * for these requests, which have up to 1 MiB each.
+ */
 const WORKERS = 8
 const JOB_POLL_MS = 50
-/** Without a block copied for this long, the copy's disk hangs. QMP commands that wait for it have the same limit. */
+/**
+ * The copy's disk counts as hung when no block has been copied for this long. QMP commands that wait for that disk have
+ * the same timeout.
+ */
 const STUCK_MS = 10_000
 
 type Bitmap = DiskNode['dirty-bitmaps'][number] & {
@@ -35,7 +42,7 @@ type Bitmap = DiskNode['dirty-bitmaps'][number] & {
   readonly copy: string
   readonly isValid: boolean
 }
-/** `bitmaps`: the oldest first. */
+/** A disk with the bitmaps that track its copy, oldest first. */
 type Disk = {
   readonly slot: number
   readonly node: string
@@ -43,7 +50,10 @@ type Disk = {
   readonly bitmaps: readonly Bitmap[]
 }
 
-/** Also discs and gaps: a copy lacks one that has changed. */
+/**
+ * Returns all disks with their bitmaps. CD-ROMs and unused slots are included, because a copy is outdated if one of
+ * them has changed.
+ */
 const disksAmong = (nodes: readonly DiskNode[]): Disk[] =>
   [...topsAmong(nodes)].map(
     ([
@@ -70,7 +80,7 @@ const pairedDisks = async (qmp: Qmp, exports: readonly Export[]): Promise<(Disk 
   )
 }
 
-/** As `Link.tracks`. */
+/** Returns the id of the copy whose differences all disks track with valid bitmaps, or undefined (`Link.tracks`). */
 export function trackedAmong(nodes: readonly DiskNode[]): string | undefined {
   const disks = disksAmong(nodes)
   const copy = disks[0]?.bitmaps[0]?.copy
@@ -87,7 +97,7 @@ export async function track(qmp: Qmp, copy: string): Promise<void> {
   )
 }
 
-/** QEMU refuses to grow a disk that has an inconsistent bitmap. */
+/** Deletes the copy bitmaps of each disk that has an inconsistent bitmap, because QEMU refuses to grow such a disk. */
 export const dropInconsistent = (qmp: Qmp, nodes: readonly DiskNode[]): Promise<void> =>
   transact(
     qmp,
@@ -104,12 +114,15 @@ const adding = ({ bitmaps, bytes, node }: Disk, copy = bitmaps[0]?.copy): Action
 const removing = ({ node }: Disk, bitmaps: readonly Bitmap[]): Action[] =>
   bitmaps.map(({ name }) => bitmapAction('remove', node, name))
 
-/** QEMU first waits for all requests in flight. */
+/** Runs the actions as one QMP transaction, before which QEMU waits for all requests in flight. */
 async function transact(qmp: Qmp, actions: readonly Action[]): Promise<void> {
   if (actions.length > 0) await qmp.execute('transaction', { actions })
 }
 
-/** Of a guest whose pairs are plugged in. When this resolves the copy is equal, and flushed. @returns The bytes that were sent. */
+/**
+ * Sends the dirty blocks to the copy, and returns the bytes sent. The guest must already write through its quorum
+ * nodes. When this resolves, the copy is equal to the disks and flushed.
+ */
 export async function sendNoted(
   qmp: Qmp,
   exports: readonly Export[],
@@ -159,12 +172,12 @@ function sending({ bitmaps, node, slot }: Disk & Export): Action[] {
   ]
 }
 
-/** By slot: how many flushes the guest had completed when the disk got its newest bitmap. */
+/** The number of flushes that the guest had completed when each disk got its newest bitmap, by slot. */
 export type Flushes = ReadonlyMap<number, number>
 
 /**
- * Forgets what was written before the last call, so that the next catch-up does not send it. A flush of the guest's own since then saves
- * one for which it would stand still.
+ * Drops the blocks written before the previous call from the bitmaps, so that the next catch-up does not send them. The
+ * copy is flushed first, which stalls the guest, unless the guest has flushed since that call.
  */
 export async function forgetFlushed(
   qmp: Qmp,
@@ -179,7 +192,7 @@ export async function forgetFlushed(
   const now = await flushesOf(qmp)
   const unflushed = aged.filter(({ slot }) => (now.get(slot) ?? 0) <= (before.get(slot) ?? Infinity))
   await flush(qmp, 'replica', unflushed)
-  // A write that the copy has refused is in the older bitmaps.
+  // If the link has failed, the older bitmaps must stay, because they hold the write that the copy has refused.
   signal.throwIfAborted()
   await transact(qmp, [
     ...aged.flatMap((disk) => removing(disk, disk.bitmaps.slice(0, -1))),

@@ -3,13 +3,15 @@
  *
  *   freeze ─▶ frozen ──hash──▶ hashed ──take the base──▶ taken ──steps──▶ merged
  *
- * A capture needs only the first two: the store then holds the overlay's chunks in place. Each step gives its part of the frozen overlay
- * back, so a merge needs only the room of one step. The states are in disks.json (../files/layers.ts), and work goes on from there after a crash.
+ * A capture needs only the freeze and the hash, which together "seal" the disk: the store then holds the overlay's
+ * chunks in place. Each step frees its part of the frozen overlay, so a merge needs only the space of one step. The
+ * states are in disks.json (../files/layers.ts), and work goes on from there after a crash.
  *
  * Invariants:
- * - Files and headers change only inside `alone`, and a file is deleted or punched only after the guest's QEMU has let go of it.
- * - A part of the frozen overlay is dropped only after the guest's QEMU has opened the base at its full size. QEMU reads the size of a
- *   file once, and answers with zeros past that size.
+ * - Files and headers change only inside `alone`, and a file is deleted or punched only after the guest's QEMU has let
+ *   go of it.
+ * - A part of the frozen overlay is dropped only after the guest's QEMU has opened the base at its full size. QEMU
+ *   reads the size of a file once, and answers with zeros past that size.
  */
 import { open, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -71,9 +73,13 @@ export type DiskToMerge = {
   readonly folder: string
   readonly slot: number
   readonly read: () => Disk
-  /** Synced. */
+  /** Writes the disk's merge state to disks.json, and syncs it. */
   readonly save: (layers: Layers) => Promise<void>
-  /** Runs `work` while nothing opens or captures the disk, with what writes it, if anything does. @throws GodwitError BUSY */
+  /**
+   * Runs `work` while nothing else opens or captures the disk. `work` receives the process that writes the disk, if
+   * there is one.
+   * @throws GodwitError BUSY
+   */
   readonly alone: (work: (writer: Writer | undefined) => Promise<void>) => Promise<void>
   readonly signal: AbortSignal
   readonly pace: Pace
@@ -82,17 +88,17 @@ export type DiskToMerge = {
 
 export type MergePorts = {
   readonly held: HeldBases
-  /** Whether another disk is based on this file, or may be. */
+  /** Returns whether a disk other than `disk` is or may be based on the file at `path`. */
   readonly isShared: (image: ImageId, path: string, disk: Disk) => Promise<boolean>
-  /** No disk is put on a base meanwhile. */
+  /** Runs `work` in the disk folder's queue, so that no new disk is put on a base meanwhile. */
   readonly inTurn: (work: () => Promise<void>) => Promise<void>
-  /** Lets other disks be based on this file. Call it in turn. */
+  /** Offers the file at `path` as a base for other disks. Call it within `inTurn`. */
   readonly publish: (image: ImageId, path: string, disk: Disk) => Promise<void>
-  /** Undoes that for a file that is not shared. Call it in turn. */
+  /** Reverses `publish` for a base that no other disk uses. Call it within `inTurn`. */
   readonly withdraw: (image: ImageId, disk: Disk) => Promise<void>
-  /** Whether a new base is being written, which may be read from this one. */
+  /** Returns whether a new base is being written. Its writer may be reading chunks from this disk's base. */
   readonly isRead: () => boolean
-  /** Gives the room that a step has freed back to the reserve for merges (reserve.ts). */
+  /** Gives the space that a step has freed back to the reserve for merges (reserve.ts). */
   readonly refillReserves: () => Promise<void>
 }
 
@@ -111,7 +117,10 @@ export class Merge {
     return this.#disk.read().layers?.state ?? 'merged'
   }
 
-  /** @param spare What is spare on the disk's file system, if the caller has just read it. */
+  /**
+   * Collects the figures from which policy.ts decides whether to merge.
+   * @param spare The spare bytes of the disk's file system, if the caller has just read them.
+   */
   async facts(coveredBytes: number, spare?: number): Promise<Omit<Facts, 'isBusy'>> {
     const { folder, slot } = this.#disk
     const disk = this.#disk.read()
@@ -125,7 +134,10 @@ export class Merge {
     }
   }
 
-  /** Reads the overlay's tables to count `coveredBytes` of policy.ts. @throws GodwitError UNSUPPORTED for one that cannot be merged. */
+  /**
+   * Reads the overlay's tables to count the bytes that it holds or hides (`coveredBytes` in policy.ts).
+   * @throws GodwitError UNSUPPORTED for an overlay that cannot be merged.
+   */
   async coveredBytes(path: string): Promise<number> {
     const base = await this.#baseImage()
     await using overlay = await OverlayFile.open(path)
@@ -137,7 +149,11 @@ export class Merge {
     return bytes
   }
 
-  /** Freezes the overlay, unless one is frozen, and makes an image of the disk up to there. @returns The bytes of its new chunks. */
+  /**
+   * Freezes the top overlay, unless the disk already has a frozen overlay, and makes an image of the disk as of the
+   * freeze.
+   * @returns The bytes of the image's new chunks.
+   */
   async seal(): Promise<number> {
     if (this.state === 'hashed' || this.state === 'taken') return 0
     if (this.state === 'merged') await this.coveredBytes(diskPath(this.#disk.folder, this.#disk.slot))
@@ -145,7 +161,10 @@ export class Merge {
     return this.#hash()
   }
 
-  /** Merges a disk that is sealed. @returns False while its base is shared, and cannot be copied. */
+  /**
+   * Merges the frozen overlay into the base, after `seal` has made its image.
+   * @returns False if the disk is not sealed, or if its base is shared and cannot be copied.
+   */
   async complete(): Promise<boolean> {
     if (this.state !== 'hashed' && this.state !== 'taken') return false
     const hidden = this.state === 'hashed' ? await this.#hiddenChunks() : undefined
@@ -158,10 +177,12 @@ export class Merge {
   async #freeze(writer: Writer | undefined): Promise<void> {
     const { folder, name, slot } = this.#disk
     const disk = this.#disk.read()
-    // QEMU's internal snapshots keep the last whole content of a copy that catches up.
+    // An overlay with internal snapshots is not frozen. The snapshots hold the last consistent content of a synchronous
+    // copy that is catching up.
     if (await hasSnapshots(diskPath(folder, slot)))
       throw new GodwitError({ code: 'BUSY', vm: name, by: 'a catch-up' })
-    // A base that a process serves goes right under the top overlay.
+    // The base file must be complete. A served base is attached directly under the top overlay, and would hide a frozen
+    // overlay.
     if (!(await exists(join(folder, baseName(slot, disk)))))
       throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
     await this.#ports.held.stores.chunks.beginLinks()
@@ -172,7 +193,7 @@ export class Merge {
     await this.#arrange(writer)
   }
 
-  /** Makes the files, and what QEMU has open, as the record has them. */
+  /** Brings the disk's files and QEMU's block graph into the state that disks.json records. */
   async #arrange(writer: Writer | undefined): Promise<void> {
     const { folder, slot } = this.#disk
     const [disk, { base, frozen }] = [this.#layered(), this.#paths()]
@@ -194,7 +215,8 @@ export class Merge {
     using frozen = await held.pin(paths.frozen, base)
     await using overlay = await OverlayFile.open(paths.frozen)
     await using file = await open(paths.base)
-    // An encrypted store takes a copy of each chunk, unless it lacks the room. The merge must end all the same.
+    // An encrypted store normally copies each chunk. If it lacks the space, it refers to the chunks in place, because
+    // the merge must still finish.
     const isInPlace = held.isInPlace || (await this.#isTight())
     const locate = async (chunks: readonly ChunkAt[]) => {
       if (!isInPlace) await keepReserve(held.stores.chunks.segmentFiles.home)
@@ -216,7 +238,10 @@ export class Merge {
     return ingested.value.newBytes
   }
 
-  /** The chunks with data that the overlay's zeros lie on. A TRIM also covers all that was never written, which need not be read. */
+  /**
+   * Returns the base's data chunks that zeros in the overlay hide. A TRIM also covers areas that were never written,
+   * and the merge need not read those areas.
+   */
   async #hiddenChunks(): Promise<ChunkSet> {
     const base = await this.#baseImage()
     await using overlay = await OverlayFile.open(this.#paths().frozen)
@@ -228,7 +253,10 @@ export class Merge {
     return hidden
   }
 
-  /** Makes the base the disk's own: the same file under another name, or a copy if other disks use it. @returns Whether it has. */
+  /**
+   * Gives the disk a base of its own: a hard link to its base, or a copy if other disks use that base.
+   * @returns False if the base is shared and may not be copied.
+   */
   async #take(): Promise<boolean> {
     const { folder, name, slot } = this.#disk
     const { held, inTurn, isShared, withdraw } = this.#ports
@@ -260,7 +288,7 @@ export class Merge {
       const image = await this.#baseImage()
       const standIn = async (index: number): Promise<Uint8Array> => {
         const id = chunkAt(image, index) as ChunkId
-        // A chunk that is only in a pool that is away is not lost.
+        // Only chunks that are known to be lost are replaced. A chunk in an unavailable pool is not lost.
         if (!(await chunks.salvage.list()).includes(id)) throw error
         return (await chunks.salvage.remainsOf(id, chunkLength(image, index))).content
       }
@@ -277,7 +305,7 @@ export class Merge {
     using base = await held.pin(paths.base)
     using frozen = await held.pin(paths.frozen, base)
     await using overlay = await OverlayFile.open(paths.frozen, 'r+')
-    // What only these images have need not be saved.
+    // The disk's outdated images are discarded first, so that the merge need not preserve chunks that only they use.
     held.discard([...outgrownBy(disk), disk.layers.before ?? disk.image])
     await this.#freeEarlierOverlays(base, frozen)
     const terms = { isInPlace: held.isInPlace, isTight: await this.#isTight(), claims: await held.claims() }
@@ -287,8 +315,8 @@ export class Merge {
       () => unlessAborted(signal, held.mark()),
       async (mergeChunks) => {
         for (let start = 0; start < overlay.bytes;) {
-          // When room is short the merge does not wait for a process that writes a base, because that process may need the room.
-          // The process verifies each chunk, and begins again if a chunk has moved.
+          // When space is short the merge does not wait for a process that writes a base, because that process may need
+          // the space. The process verifies each chunk, and begins again if a chunk has moved.
           if (isRead() && !terms.isTight)
             throw new GodwitError({ code: 'BUSY', vm: name, by: 'the writing of a base' })
           const { chunks, end } = await nextStep(overlay, image, {
@@ -298,13 +326,13 @@ export class Merge {
           })
           await mergeChunks(chunks, onProgress)
           await this.#alone(async (writer) => {
-            // The base may have grown since QEMU opened it.
+            // Before the first step QEMU reopens the base, which may have grown since QEMU read its size.
             if (writer !== undefined && start === 0) await relink(writer, slot, paths.frozen, paths.base)
             const unused = await overlay.drop({ start, length: end - start })
             if (writer !== undefined) await relink(writer, slot, paths.frozen, paths.base)
             await punchHoles(paths.frozen, unused, 'off')
           })
-          // Some file systems hand out freed blocks only after their journal is written.
+          // The sync is needed because some file systems reuse freed blocks only after their journal is written.
           await syncFolder(paths.frozen)
           await refillReserves()
           start = end
@@ -329,7 +357,10 @@ export class Merge {
         throw new GodwitError({ code: 'IO', path, why })
   }
 
-  /** The store's link to the frozen overlay becomes an orphan, which the collection deletes. */
+  /**
+   * Replaces the frozen overlay with an empty overlay, and records the merge. The store's link to the old overlay
+   * becomes an orphan, which garbage collection deletes.
+   */
   async #finish(): Promise<void> {
     const { signal, slot } = this.#disk
     const { held, inTurn, publish } = this.#ports
@@ -388,14 +419,17 @@ export class Merge {
   }
 }
 
-/** The chunks with data in a part of an image. */
+/** Yields the indexes of the non-zero chunks in a range of an image. */
 function* hiddenIn(image: Manifest, start: number, length: number): Generator<number> {
   const end = Math.min(chunkCount(image), Math.ceil((start + length) / image.chunkBytes))
   for (let index = Math.floor(start / image.chunkBytes); index < end; index++)
     if (chunkAt(image, index) !== undefined) yield index
 }
 
-/** The chunks from `start` on in which the overlay has about `bytes`. `end` is that of a chunk and of a cluster. */
+/**
+ * Returns the chunks of the next merge step, which begins at `start` and covers about `bytes` of overlay data. `end` is
+ * aligned to both a chunk and a cluster.
+ */
 async function nextStep(
   overlay: OverlayFile,
   image: Manifest,
@@ -418,7 +452,7 @@ async function nextStep(
   return { chunks, end: overlay.bytes }
 }
 
-/** QEMU has written the file past the host's cache, which may have pages from before. */
+/** Drops a file from the host's page cache. QEMU has written the file with direct I/O, so cached pages may be stale. */
 async function dropCache(path: string): Promise<void> {
   await syncFolder(path)
   const { startError, status, stderr } = await runToEnd(
@@ -428,7 +462,7 @@ async function dropCache(path: string): Promise<void> {
   if (status !== 0) throw new GodwitError({ code: 'IO', path, why: startError?.message ?? lastLine(stderr) })
 }
 
-/** Atomic and synced, with the holes of `from`. */
+/** Copies a file atomically, preserving its holes, and syncs the copy. */
 async function copyAs(from: string, to: string, signal: AbortSignal): Promise<void> {
   const copy = `${to}.new`
   try {

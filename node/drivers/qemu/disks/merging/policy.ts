@@ -1,15 +1,15 @@
-/** When the overlay of a disk is merged, and in what steps. Pure. */
+/** Decides when a disk's overlay is merged, and in steps of what size. The code is pure. */
 import { DATABASE_REOPEN_BYTES, MERGE_AFTER_MIB, MERGE_STEP_MIB } from '../../../../../protocols/limits.ts'
 
 const MIB = 1024 ** 2
 
-/** The configuration keys `store.mergeAfter` and `store.mergeStep`, and what follows from them. */
+/** The values of the configuration keys `store.mergeAfter` and `store.mergeStep`, and the settings derived from them. */
 export type MergeSizes = {
   readonly afterBytes: number
   readonly stepBytes: number
-  /** A base with less data is written before its guest starts, and the store keeps its own copy of the chunks. */
+  /** The size below which a base is written before its guest starts, and the store keeps its own copy of the chunks. */
   readonly smallBaseBytes: number
-  /** The pause between two looks at the overlays. A look costs a `stat` of each. */
+  /** The interval between two checks of the overlays. A check costs one `stat` for each overlay. */
   readonly lookMs: number
 }
 
@@ -23,48 +23,66 @@ export function mergeSizesOf(afterMiB = MERGE_AFTER_MIB, stepMiB = MERGE_STEP_MI
   }
 }
 
-/** Writing this much takes less than half a second, and holding it twice costs little. */
+/**
+ * The default limit for a small base. Writing this much takes less than half a second, and storing it twice costs
+ * little.
+ */
 const SMALL_BASE_BYTES = 32 * MIB
-/** A guest writes a few GiB at most in this time. */
+/** The default interval between checks of the overlays. A guest writes at most a few GiB in this time. */
 const LOOK_MS = 5_000
-/** A disk at rest is merged when its overlay has this share of the base's data. */
+/** An idle disk is merged when its overlay has this share of the base's data. */
 const OWN_SHARE = 0.05
-/** The share is larger for a base that other disks use too, because that base has to be copied first. */
+/**
+ * The merge threshold for a shared base, as a share of the base's data. It is higher than OWN_SHARE, because a shared
+ * base must be copied first.
+ */
 const SHARED_SHARE = 0.5
 /**
- * A guest that keeps writing gets this many times as much. It often writes the same blocks again, and a merge of scattered blocks hashes
- * nearly the whole disk.
+ * The factor by which the merge threshold rises while a guest keeps writing. Such a guest often rewrites the same
+ * blocks, and a merge of scattered blocks hashes nearly the whole disk.
  */
 const BUSY_FACTOR = 6
-/** Room is short when the overlay takes this share of what is spare. */
+/** Space counts as short when an overlay is larger than this share of the spare space. */
 const SHORT_SHARE = 0.25
 const STEP_BYTES_MIN = MIB
-/** A step may need room for its blocks in the base, and for the old ones in the store, as whole chunks that have changed by half. */
+/**
+ * The free space that a merge step may need for each byte of overlay. One byte goes into the base. Two bytes preserve
+ * the old content in the store, assuming that half of each chunk has changed.
+ */
 const ROOM_PER_STEP_BYTE = 3
 /**
- * The least free room that a merge needs: for its smallest step, for a new overlay and some records, and for opening a database again
- * that has failed a write on the full disk.
+ * The least free space that a merge needs. It covers the smallest step, a new overlay with some records, and reopening
+ * a database whose write has failed on the full disk.
  */
 export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB + DATABASE_REOPEN_BYTES
-/** A guest that still runs may take the first half of the reserve. The second half must be enough for a merge, with some MiB to spare. */
+/**
+ * The smallest merge reserve. A running guest may consume the first half, so the second half must be enough for a
+ * merge, with some MiB to spare.
+ */
 const RESERVE_BYTES_MIN = 2 * (WORKING_BYTES + 4 * MIB)
 /** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */
 const RECORDS_PER_DISK_BYTE = 1 / 512
-/** A chunk that has changed takes at least 4 KiB of the overlay, so the size of the overlay also bounds those records. */
+/**
+ * A chunk that has changed takes at least 4 KiB of the overlay, so the size of the overlay also bounds the records that
+ * a merge writes.
+ */
 const RECORDS_PER_OVERLAY_BYTE = 1 / 8
 
 export type Facts = {
-  /** What the overlay has, and the data of the base that its zeros hide. */
+  /** The bytes of data in the overlay, plus the bytes of base data that the overlay's zeros hide. */
   readonly coveredBytes: number
   readonly baseBytes: number
   readonly isShared: boolean
-  /** Free on the disk's file system, beyond the reserve. */
+  /** The free space of the disk's file system, minus the reserve. */
   readonly spareBytes: number
-  /** The overlay has grown since the last look. */
+  /** Whether the overlay has grown since the last check. */
   readonly isBusy: boolean
 }
 
-/** `urgent`: the guest may soon lack room, and a capture would lack it now. */
+/**
+ * Returns whether a disk needs a merge. `urgent` means that the guest may soon run out of space, and that a capture
+ * would lack space already.
+ */
 export function needOf(
   { baseBytes, coveredBytes, isBusy, isShared, spareBytes }: Facts,
   sizes: MergeSizes,
@@ -77,11 +95,17 @@ export function needOf(
 export const isShortOfRoom = (overlayBytes: number, spareBytes: number): boolean =>
   overlayBytes >= STEP_BYTES_MIN && overlayBytes > SHORT_SHARE * spareBytes
 
-/** The copy of a shared base takes room for good. So it is made only if the overlay has outgrown it, and much room is left. */
+/**
+ * Returns whether a shared base may be copied for a merge. The copy takes space permanently, so the overlay must be
+ * large compared with the base, and plenty of space must be left.
+ */
 export const mayCopy = ({ baseBytes, coveredBytes, spareBytes }: Omit<Facts, 'isBusy'>): boolean =>
   baseBytes < STEP_BYTES_MIN || (coveredBytes >= baseBytes * SHARED_SHARE && baseBytes <= spareBytes / 2)
 
-/** The room that is kept for merges (reserve.ts). Disks are merged one at a time, so the one that needs most decides. */
+/**
+ * Returns the space to reserve for merges (reserve.ts). Disks are merged one at a time, so the disk that needs most
+ * determines the size.
+ */
 export function reserveBytesFor(
   disks: readonly { readonly bytes: number; readonly overlayBytes: number }[],
 ): number {
@@ -91,9 +115,12 @@ export function reserveBytesFor(
   return RESERVE_BYTES_MIN + Math.floor(Math.max(0, ...records))
 }
 
-/** Whether a file system lacks the room for a second copy of what an overlay has. */
+/** Returns whether a file system lacks the space for a second copy of an overlay's data. */
 export const isTight = (coveredBytes: number, spareBytes: number): boolean => 2 * coveredBytes > spareBytes
 
-/** A merge gives room back, so it may use all that is free. Half of what is free stays for guests. */
+/**
+ * Returns the size of a merge step. A merge frees space, so it need not respect the reserve, but it leaves half of the
+ * free space to guests.
+ */
 export const stepBytesFor = (freeBytes: number, sizes: MergeSizes): number =>
   Math.min(sizes.stepBytes, Math.max(STEP_BYTES_MIN, freeBytes / 2 / ROOM_PER_STEP_BYTE))

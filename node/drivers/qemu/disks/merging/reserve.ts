@@ -1,12 +1,14 @@
 /**
- * The room that is kept for merges on the file system of one folder of disks. A guest that rewrites its data can fill that file system,
- * and only a merge gives the room back, but a merge has to write first. So a file of noise takes some room in advance.
+ * Reserves space for merges on the file system of one disk folder. A guest that rewrites its data can fill that file
+ * system. Only a merge frees the space again, but a merge has to write first. So a file of random bytes occupies some
+ * space in advance.
  *
- * A merge that lacks room *draws* on that file: it renames `reserve` to `reserve.drawn`, and halves it. The file gets its first name back
- * when it has its full size again.
- * Only half is drawn at a time, because a guest that still runs may take that room before the merge does. That guest is then paused.
+ * A merge that lacks space *draws* on that file: it renames `reserve` to `reserve.drawn`, and halves it. The file gets
+ * its first name back when it has its full size again. Only half is drawn at a time, because a running guest may take
+ * that space before the merge does. That guest is then paused.
  *
- * Invariant: a guest that a full disk has paused stays paused while the file is named `reserve.drawn` (`hasRoomForGuest`).
+ * Invariant: a guest that a full disk has paused stays paused while the file is named `reserve.drawn`
+ * (`hasRoomForGuest`).
  */
 import { randomBytes } from 'node:crypto'
 import { appendFile, open, rename, stat, truncate } from 'node:fs/promises'
@@ -18,11 +20,15 @@ import { reserveBytesFor, WORKING_BYTES } from './policy.ts'
 
 const WHOLE = 'reserve'
 const DRAWN = 'reserve.drawn'
-/** The file grows by this much at a time. It has noise, because zeros take no room on a file system that compresses. */
+/**
+ * The reserve file grows by this much at a time. It holds random bytes, because zeros take no space on a compressing
+ * file system.
+ */
 const PIECE_BYTES = 1024 ** 2
 
 /**
- * Whether a guest that a full disk has paused may go on. The room that a merge has drawn from the reserve does not count.
+ * Returns whether a guest that a full disk has paused may resume. Space that a merge has drawn from the reserve does
+ * not count.
  *
  * @param overlay The file that the guest writes: `vms/VM/diskN.qcow2` in a folder of disks.
  */
@@ -44,12 +50,15 @@ export class MergeReserve {
     return exists(join(this.#folder, DRAWN))
   }
 
-  /** Whether the file system has less room than a merge may need. @param hasFailed A merge has just failed for lack of room. */
+  /**
+   * Returns whether the file system has less free space than a merge may need.
+   * @param hasFailed Whether a merge has just failed for lack of space.
+   */
   async isShort(hasFailed: boolean): Promise<boolean> {
     return (await freeBytes(this.#folder)) < (hasFailed ? this.#wantedBytes : WORKING_BYTES)
   }
 
-  /** Gives up half of the reserve. @returns False if nothing was left of it. */
+  /** Frees half of the reserve. Returns false if the reserve was already empty. */
   draw(): Promise<boolean> {
     return this.#inTurn(async () => {
       const { bytes, path } = await this.#file()
@@ -58,13 +67,16 @@ export class MergeReserve {
       await rename(path, drawn)
       await using file = await open(drawn, 'r+')
       await file.truncate(bytes > PIECE_BYTES ? Math.floor(bytes / 2) : 0)
-      // Some file systems hand out freed blocks only after their journal is written.
+      // The sync is needed because some file systems reuse freed blocks only after their journal is written.
       await file.sync()
       return true
     })
   }
 
-  /** Brings the file to this size as far as there is room, and leaves what a running merge works with. It never fails. */
+  /**
+   * Resizes the reserve file towards `wantedBytes`, but leaves the free space that a running merge needs. It never
+   * fails.
+   */
   refill(wantedBytes = this.#wantedBytes): Promise<void> {
     this.#wantedBytes = wantedBytes
     return this.#inTurn(() => this.#refill()).catch(() => {})
@@ -76,7 +88,7 @@ export class MergeReserve {
       if ((await freeBytes(this.#folder)) < WORKING_BYTES + PIECE_BYTES) return
       await appendFile(path, randomBytes(PIECE_BYTES), { mode: 0o600 })
     }
-    // XFS allocates as much again past the end of a file that grows, until the file is truncated.
+    // The truncation releases XFS's preallocation past the end of a growing file, which is as large as the file itself.
     if (bytes < this.#wantedBytes) await truncate(path, (await stat(path)).size)
     if (bytes > 2 * this.#wantedBytes) await truncate(path, this.#wantedBytes)
     if (path.endsWith(DRAWN)) await rename(path, join(this.#folder, WHOLE))

@@ -1,5 +1,6 @@
 /**
- * Decides when the disks of one folder are merged (policy.ts, merges.ts), and keeps that apart from what else is done to them:
+ * Decides when the disks of one folder are merged (policy.ts, merges.ts), and coordinates merges with the other
+ * operations on those disks:
  *
  *   a capture            seals a large overlay first, so that it is read in place. Meanwhile no file of the disks changes
  *   a start              waits for a change of files in progress
@@ -21,11 +22,17 @@ import { Merge, type MergePorts } from './merges.ts'
 import { isShortOfRoom, mayCopy, needOf, reserveBytesFor } from './policy.ts'
 import type { MergeReserve } from './reserve.ts'
 
-/** The tables of an overlay that changes are read for this share of the time at most. Only they show a TRIM. */
+/**
+ * The largest share of the time that is spent reading the tables of a changing overlay. They are read because only the
+ * tables reveal a TRIM.
+ */
 const READING_SHARE = 1 / 200
-/** An overlay that grows by less between two looks is at rest. */
+/** An overlay that grows by less than this between two checks counts as idle. */
 const BUSY_BYTES = 1024 ** 2
-/** The signal of a merge that is only asked for facts. It is made once, because each such signal captures a stack trace. */
+/**
+ * The abort signal for a `Merge` that is only queried and never run. It is shared, because creating an aborted signal
+ * captures a stack trace.
+ */
 const ABORTED = AbortSignal.abort()
 
 /** The disks of a VM, of a kept copy or of a synchronous copy. */
@@ -38,20 +45,23 @@ export type DiskSet = {
   readonly withWriter: (work: (writer: Writer | undefined) => Promise<void>) => Promise<void>
 }
 
-/** What the last look found of a top overlay. `coveredBytes` was counted when the file's time of change was `readAt`. */
+/**
+ * The result of the last check of a top overlay. `coveredBytes` was counted when the file's modification time was
+ * `readAt`.
+ */
 type Seen = { bytes: number; coveredBytes: number; readAt: number; nextReadMs: number }
 
-/** A look at the overlays measures these facts of each disk. */
+/** The measurements that a check of the overlays takes of each disk. */
 type Measured = {
   readonly set: DiskSet
   readonly slot: number
   readonly seen: Seen
-  /** The top overlay's time of change. It is undefined if that file cannot be read. */
+  /** The top overlay's modification time. It is undefined if that file cannot be read. */
   readonly changedAt: number | undefined
   readonly grownBytes: number
   /** The size of the disk as the guest sees it. */
   readonly bytes: number
-  /** The room that the top overlay takes, and the frozen overlay while a merge has not ended. */
+  /** The space that the top overlay takes, plus the space of the frozen overlay during a merge. */
   readonly overlayBytes: number
 }
 
@@ -66,19 +76,22 @@ type CaptureTerms = {
 
 type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
   readonly folder: string
-  /** The reserve of this folder first, then those of the other file systems on which a merge writes its records. */
+  /**
+   * Returns this folder's merge reserve, followed by the reserves of the other file systems on which a merge writes
+   * records.
+   */
   readonly reserves: () => readonly MergeReserve[]
 }
 
 export class DiskUpkeep {
   readonly #ports: MergePorts & UpkeepPorts
   readonly #work: WorkInProgress
-  /** Seals and merges, by the name of their disks. */
+  /** Serialises the seals and merges of each disk set, by the set's name. */
   readonly #merging = turnsByKey<string>()
-  /** Captures, and changes of files. */
+  /** Serialises the captures of each disk set with a merge's changes to its files. */
   readonly #reading = turnsByKey<string>()
   readonly #runs = new Set<{ readonly name: string; readonly stopping: AbortController }>()
-  /** By the path of the overlay. */
+  /** The last measurements of each top overlay, by its path. */
   readonly #seen = new Map<string, Seen>()
 
   constructor(ports: UpkeepPorts, work: WorkInProgress) {
@@ -86,21 +99,24 @@ export class DiskUpkeep {
     this.#work = work
   }
 
-  /** Ends a merge of these disks, and lets none begin until `work` has ended. */
+  /** Aborts any merge of the named disks, and runs `work` before another merge can begin. */
   without<T>(name: string, work: () => Promise<T>): Promise<T> {
     const reason = new GodwitError({ code: 'BUSY', vm: name, by: 'a change of its disks' })
     for (const run of this.#runs) if (run.name === name) run.stopping.abort(reason)
     return this.#merging(name, work)
   }
 
-  /** Whether the images that the disks were made from have much that the guest has overwritten. */
+  /** Returns whether the guest has overwritten much of the images from which its disks were made. */
   hasMovedOn({ disks, folder }: DiskSet): boolean {
     const isLarge = (slot: number): boolean =>
       (this.#seen.get(diskPath(folder, slot))?.bytes ?? 0) >= this.#ports.held.sizes.afterBytes
     return disks().some(({ layers }, slot) => layers !== undefined || isLarge(slot))
   }
 
-  /** Notes the sizes of the overlays. An idle host does this every few seconds, so a disk at rest costs one `stat`. */
+  /**
+   * Measures and remembers the sizes of the overlays. Even an idle host does this every few seconds, so an idle disk
+   * costs only one `stat`.
+   */
   measure(...sets: readonly DiskSet[]): Promise<Measured[]> {
     return Promise.all(sets.flatMap((set) => set.disks().map((disk, slot) => this.#measure(set, slot, disk))))
   }
@@ -124,7 +140,10 @@ export class DiskUpkeep {
     }
   }
 
-  /** Runs a capture. @param capture Gets the bytes of the new chunks that were held in place for it, by slot. */
+  /**
+   * Seals the overlays that need it, then runs a capture.
+   * @param capture Receives, by slot, the bytes of new chunks that the seals have stored in place.
+   */
   async capturing<T>(
     set: DiskSet,
     { deltaSlots, signal }: CaptureTerms,
@@ -132,7 +151,7 @@ export class DiskUpkeep {
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
-      // If the seal fails, the capture stores frames, or says why it cannot.
+      // A failed seal is ignored. The capture then copies the chunks into the store, or reports why it cannot.
       const sealed = this.#sealForCapture(set, slot, deltaSlots).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
@@ -140,8 +159,9 @@ export class DiskUpkeep {
   }
 
   /**
-   * A delta costs the same however large the overlay is, so its capture leaves the overlay as much room as a busy guest gets. The seal of a
-   * large disk takes many minutes, so a capture that expects deltas waits for one only if room is short.
+   * Seals a large overlay before a capture, and returns the bytes of its new chunks. A delta costs the same however
+   * large the overlay is, so a capture that can store deltas applies the higher threshold of a busy guest. Sealing a
+   * large disk takes many minutes, so a capture that expects deltas waits for a seal only if space is short.
    */
   async #sealForCapture(set: DiskSet, slot: number, deltaSlots: CaptureTerms['deltaSlots']): Promise<number> {
     const expectsDeltas = deltaSlots?.includes(slot) === true
@@ -151,7 +171,7 @@ export class DiskUpkeep {
     const unhashedBytes =
       state === 'frozen' ? overlayBytesOf(set, slot) : writtenBytes(diskPath(set.folder, slot))
     const facts = await idle.facts(await unhashedBytes)
-    // The store may be in another pool.
+    // The chunk store's free space is checked separately, because the store may be in another pool.
     const spareInStore = await spareBytes(this.#ports.held.stores.chunks.segmentFiles.home)
     const need = needOf(
       { ...facts, spareBytes: Math.min(facts.spareBytes, spareInStore), isBusy: deltaSlots !== undefined },
@@ -160,7 +180,8 @@ export class DiskUpkeep {
     const canMerge = state === 'merged' && !expectsDeltas && (!facts.isShared || mayCopy(facts))
     if (need === undefined || (need === 'due' && !canMerge)) return 0
     return this.#run(set, slot, async (merge) => {
-      // If the capture has waited for a seal, that seal is all that it needs.
+      // An unfinished merge must complete before a new seal. But if the capture has just waited for a seal, that seal
+      // is enough.
       if (state !== 'frozen' && (merge.state === 'hashed' || merge.state === 'taken')) await merge.complete()
       return merge.seal()
     })
@@ -169,9 +190,10 @@ export class DiskUpkeep {
   /**
    * Merges the overlay that needs it most.
    *
-   * @param leaving The names of the disks that are merged only if room is short.
-   * @param isAnyShort Whether some overlay of this host is short of room. It waits for this merge, also if it is in another folder.
-   * @returns Whether there was one.
+   * @param leaving The names of the disks that are merged only if space is short.
+   * @param isAnyShort Returns whether any overlay of this host is short of space. Such an overlay waits for this merge
+   * even if it is in another folder, so the merge then runs at full speed.
+   * @returns Whether an overlay was merged.
    */
   async mergeNext(
     sets: readonly DiskSet[],
@@ -200,12 +222,12 @@ export class DiskUpkeep {
     return false
   }
 
-  /** Whether a capture waits for the merge of these disks that is running. */
+  /** Returns whether a capture is waiting for the running merge of these disks. */
   #isAwaited({ name }: DiskSet): boolean {
     return [...this.#runs].filter((run) => run.name === name).length > 1
   }
 
-  /** Whether room is short for one of these overlays. A merge that gives way to guests asks this twice a second. */
+  /** Returns whether space is short for any overlay of these disks. A throttled merge calls this twice a second. */
   async isShortOfRoom(sets: readonly DiskSet[]): Promise<boolean> {
     const { home } = this.#ports.held.stores.chunks.segmentFiles
     const spare = Math.min(await spareBytes(this.#ports.folder), await spareBytes(home))
@@ -218,7 +240,10 @@ export class DiskUpkeep {
     await this.#ports.reserves()[0]?.refill(reserveBytesFor(await this.measure(...sets)))
   }
 
-  /** Runs a part of a merge, and repeats it with more room for as long as a reserve has some. */
+  /**
+   * Runs a part of a merge. If it fails for lack of space, it is retried with space from the reserves until they are
+   * empty.
+   */
   async #withRoom<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     await this.#drawReserves(false)
     try {
@@ -233,11 +258,12 @@ export class DiskUpkeep {
     }
   }
 
-  /** @returns Whether there is more room now. */
+  /** Frees reserved space on each file system that is short of it, and returns whether any space was freed. */
   async #drawReserves(hasFailed: boolean): Promise<boolean> {
     let hasDrawn = false
     for (const [index, reserve] of this.#ports.reserves().entries()) {
-      // This merge gives no room back to another file system, so the second half of that reserve stays for the merges there.
+      // This merge frees no space on another file system, so the second half of that reserve stays for the merges
+      // there.
       if (index > 0 && (await reserve.isDrawn())) continue
       if ((await reserve.isShort(hasFailed)) && (await reserve.draw())) hasDrawn = true
     }
@@ -255,7 +281,7 @@ export class DiskUpkeep {
     const spare = await spareBytes(this.#ports.folder)
     const due = []
     for (const disk of disks) {
-      // Disks that cannot be read are left to their next start, which says why.
+      // Unreadable disks are skipped. The next start of their guest reports the error.
       const need = await this.#needOf(disk, spare).catch(() => undefined)
       if (need === 'urgent' || (need === 'due' && !leaving.has(disk.set.name)))
         due.push({ ...disk, isUrgent: need === 'urgent' })
@@ -277,7 +303,7 @@ export class DiskUpkeep {
     }
     const { sizes } = this.#ports.held
     const coveredBytes = Math.max(seen.bytes, seen.coveredBytes)
-    // An overlay that is too small for a merge even on an empty base needs no look at its base.
+    // The base is not examined if the overlay would be too small for a merge even on an empty base.
     const atMost = { coveredBytes, baseBytes: 0, isShared: false, isBusy: false, spareBytes: spare }
     if (merge.state === 'merged' && needOf(atMost, sizes) === undefined) return undefined
     const facts = await merge.facts(coveredBytes, spare)
@@ -319,7 +345,7 @@ export class DiskUpkeep {
           return (begun = work(writer))
         }),
       )
-      // Whoever ends a merge may hold one of these turns.
+      // An abort ends the wait for these queues, because the caller that aborts the merge may be holding one of them.
       try {
         await unlessAborted(signal, inTurn)
       } finally {
@@ -331,7 +357,7 @@ export class DiskUpkeep {
   }
 }
 
-/** The room that a disk's frozen overlay takes while a merge has not ended. */
+/** Returns the space that a disk's frozen overlay takes, or 0 if no merge is in progress. */
 async function frozenBytesOf({ disks, folder }: DiskSet, slot: number): Promise<number> {
   const { number = 0, state = 'merged' } = disks()[slot]?.layers ?? {}
   return state === 'merged' ? 0 : writtenBytes(join(folder, layerName(slot, number)))
@@ -340,7 +366,10 @@ async function frozenBytesOf({ disks, folder }: DiskSet, slot: number): Promise<
 const overlayBytesOf = async (set: DiskSet, slot: number): Promise<number> =>
   (await frozenBytesOf(set, slot)) + (await writtenBytes(diskPath(set.folder, slot)))
 
-/** QEMU and LevelDB pass on only the text of the system's error. */
+/**
+ * Returns whether an error means a full disk. The message is matched too, because QEMU and LevelDB pass on only the
+ * text of the system's error.
+ */
 function isLackOfRoom(error: unknown): boolean {
   const failure = failureOf(error)
   return failure.code === 'DISK_FULL' || /No space left|Disk quota exceeded/.test(describeFailure(failure))
