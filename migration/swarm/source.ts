@@ -16,16 +16,22 @@ import { isSet } from '../../protocols/swarm/have-map.ts'
 
 export type Request = {
   readonly atMs: number
-  /** Bytes that the source had delivered when this was requested, and when it had: the start of a speed sample. */
+  /**
+   * The total bytes that the source had delivered when this request was made. With `deliveredAtMs` it marks the start
+   * of a speed sample.
+   */
   readonly deliveredBefore: number
   readonly deliveredAtMs: number
   /** Number of this request among all requests to the source. */
   readonly order: number
-  /** The budget was not used up, so the sample measures this peer's requests and not the link. */
+  /**
+   * Whether the request budget was far from full. The speed sample is then limited by this peer's requests and not by
+   * the link.
+   */
   readonly isUnderBudget: boolean
   /**
-   * `overdue`: other sources may be asked once no chunk is without a request. `off`: written off, so other sources are
-   * asked at once. The chunk is accepted from this source all the same.
+   * An `overdue` chunk may be requested from other sources once every chunk has a request. An `off` request is written
+   * off, so other sources are asked at once. In both cases the chunk is still accepted from this source.
    */
   status: 'due' | 'overdue' | 'off'
 }
@@ -33,39 +39,42 @@ export type Request = {
 export type Source = {
   readonly peer: PeerId
   readonly isSameSite: boolean
-  /** In another site, which pays for each byte. */
+  /** Whether the source is at another site that pays for each byte. */
   readonly isMetered: boolean
-  /** It super-seeds: a chunk that it shows to this peer it shows to no other peer of this site. */
+  /** Whether the source super-seeds. It then shows each chunk to only one peer of this site. */
   superSeeds: boolean
-  /** One bit for each chunk of the image: the source holds it. */
+  /** A bitmap of the image's chunks that the source holds. */
   readonly have: Uint8Array
   /** Chunks that may be worth requesting; some may have become useless since, so each is checked when it is picked. */
   readonly candidates: number[]
-  /** It holds further chunks for which `candidates` has no room. */
+  /** Whether the source holds further chunks that did not fit into `candidates`. */
   hasUnlisted: boolean
-  /** Where the search for those continues. */
+  /** The chunk index at which the next refill of `candidates` starts. */
   cursor: number
   readonly requests: Map<number, Request>
   /** New chunks of this source count as progress, and so delay the failure of the download. */
   countsAsProgress: boolean
   deliveredBytes: number
   deliveredAtMs: number
-  /** Shortest time from a request to its chunk, ms; until a chunk has arrived, the round trip of the first answer. */
+  /**
+   * The shortest time from a request to its chunk. Until a chunk has arrived, it is the round-trip time of the first
+   * answer.
+   */
   rttMs: number
-  /** 0 until it is measured. */
+  /** The source's measured speed, or 0 until it is measured. */
   bytesPerMs: number
-  /** Longest recent time between two deliveries while requests were open, ms. */
+  /** The longest recent time between two deliveries while requests were open. */
   longestGapMs: number
   requestCount: number
-  /** Highest `order` that was delivered. */
+  /** The highest `order` of any request that the source has answered. */
   newestOrder: number
   /** When a part of a chunk arrived last. */
   partialDataMs: number
-  /** Since when it has been silent although requests are open. */
+  /** The time at which the source was marked late, because it was silent with open requests. */
   lateSinceMs: number | undefined
   /**
-   * Metered sources are not asked for its chunks. In this site: no source of another site is, nor for its share. Stays true for a
-   * while after it became late.
+   * Whether the picker counts on this source. Metered sources are then not asked for its chunks. If it is at this site,
+   * no other site is asked for its chunks or its share. The flag stays true for a while after the source becomes late.
    */
   isReliedOn: boolean
   /** A source that was late gets a single request, not before `probeAtMs`. */
@@ -73,14 +82,15 @@ export type Source = {
   probeAtMs: number
   /** No candidate can be requested at the moment. */
   isExhausted: boolean
-  /** How many chunks may be fetched from it by blocks at once; 0: all come whole. */
+  /** How many chunks may be fetched from the source by blocks at once. With 0, all chunks are fetched whole. */
   blockCapacity: number
   readonly byBlocks: Set<number>
 }
 
 /**
- * Candidates of one source, at most 512 KiB of memory. That is every chunk of an image of up to 16 GiB; of a larger
- * image the list is refilled from the source's bits. The full list of a terabyte would take 32 MiB a source.
+ * The most candidates of one source, which take 512 KiB of memory. That covers every chunk of an image of up to 16 GiB.
+ * For a larger image, the list is refilled from the source's bitmap. The full list for a terabyte would take 32 MiB for
+ * each source.
  */
 const CANDIDATES_MAX = 64 * 1024
 
@@ -141,12 +151,12 @@ export const newSource = (
   byBlocks: new Set(),
 })
 
-/** A budget holds at least what the source sends in this time, however short its round trip is. */
+/** A source's request budget covers at least what the source sends in this time, however short its round trip is. */
 const LEAST_MS = 100
-/** But no more than this: enough to keep both ends of a local link busy. */
+/** The cap on the minimum budget that LEAST_MS gives. It is enough to keep both ends of a local link busy. */
 const LEAST_BYTES = 4 * 1024 * 1024
 
-/** How many chunks of about `frameBytes` may be requested from the source at once, open requests included. */
+/** Returns how many chunks of about `frameBytes` may be requested from the source at once, open requests included. */
 export function budgetOf(source: Source, frameBytes: number): number {
   if (source.isOnProbation) return 1
   const product = 2 * source.bytesPerMs * source.rttMs + frameBytes
@@ -157,15 +167,15 @@ export function budgetOf(source: Source, frameBytes: number): number {
   return Math.min(REQUESTS_PER_SOURCE_MAX, Math.max(1, Math.floor(bytes / frameBytes)))
 }
 
-/** How long a chunk requested now would take, ms; undefined until the speed is measured. */
+/** Returns how long a newly requested chunk would take to arrive, or undefined until the source's speed is measured. */
 export const expectedMs = (source: Source, frameBytes: number): number | undefined =>
   source.bytesPerMs === 0
     ? undefined
     : source.rttMs + ((source.requests.size + 1) * frameBytes) / source.bytesPerMs
 
 /**
- * How long a source may be silent before it is late: four times what one chunk takes, or one and a half times the
- * longest recent gap (a source that serves many peers sends in bursts).
+ * Returns how long a source may be silent before it is late: four times what one chunk takes, or one and a half times
+ * the longest recent gap (a source that serves many peers sends in bursts).
  */
 export function silenceLimitMs(source: Source, frameBytes: number): number {
   const oneMs = source.rttMs + (source.bytesPerMs === 0 ? 0 : frameBytes / source.bytesPerMs)
@@ -187,11 +197,11 @@ export function addRequest(source: Source, index: number, budget: number, nowMs:
 /** A source reads several chunks at once, so it may answer this many later requests before an earlier one. */
 const OVERTAKEN_MAX = 32
 
-/** The source has answered so many later requests that this one must be lost. */
+/** Returns whether the source has answered so many later requests that this request must be lost. */
 export const isOvertaken = (source: Source, { order }: Request): boolean =>
   source.newestOrder - order > OVERTAKEN_MAX
 
-/** When the oldest open request was made: the source's silence counts from then. */
+/** Returns the time of the oldest open request, from which the source's silence is counted. */
 export function oldestRequestMs(source: Source, nowMs: number): number {
   for (const { atMs } of source.requests.values()) return atMs
   return nowMs
@@ -213,11 +223,12 @@ export function recordDelivery(
   if (asked === undefined) return undefined
   source.requests.delete(index)
   source.newestOrder = Math.max(source.newestOrder, asked.order)
-  // The first answer measured the link alone; chunks also wait for a disk, which belongs to the round trip.
+  // The first chunk replaces the initial round-trip time. That time measured only the link, but chunks also wait for
+  // the source's disk.
   const tookMs = Math.max(1, nowMs - asked.atMs)
   source.rttMs = source.bytesPerMs === 0 ? tookMs : Math.min(source.rttMs, tookMs)
   const sample = (source.deliveredBytes - asked.deliveredBefore) / Math.max(1, nowMs - asked.deliveredAtMs)
-  // Rise at once, fall slowly; and a sample that too few requests limited must not lower the speed.
+  // The speed estimate rises at once and falls slowly. A sample that was limited by too few requests does not lower it.
   if (sample > source.bytesPerMs) source.bytesPerMs = sample
   else if (!asked.isUnderBudget) source.bytesPerMs += (sample - source.bytesPerMs) / 16
   return asked

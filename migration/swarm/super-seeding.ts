@@ -50,29 +50,32 @@ import {
   setResponsive,
 } from './receivers.ts'
 
-/** Chunks shown to a receiver whose rate is unknown: one in flight and one behind it. */
+/** The number of chunks shown to a receiver whose rate is unknown: one in flight and one queued behind it. */
 const SHOWN_MIN = 2
-/** From a chunk's arrival to the report of it, with the disks at both ends. */
+/** The time allowed from a chunk's arrival to the receiver's report of it, including disk I/O at both ends. */
 const ANSWER_MS = 250
-/** Chunks shown to all receivers whose rates allow less: with more receivers than half of this, they take turns. */
+/**
+ * Slow receivers get their minimum of shown chunks only while fewer than this many are shown in total. With more than
+ * half as many receivers, they take turns.
+ */
 const SHOWN_TOTAL = 32
-/** A receiver that is alone is shown what it gains in this time. */
+/** A sole receiver is shown as many chunks as it gains in this time. */
 const ALONE_MS = 1_000
 /**
- * And at first this many times its first requests, once it has reported: if a second receiver joins, it gets what was
- * not requested.
+ * Once a sole receiver has reported what it needs, it is shown this multiple of its first requests. If a second
+ * receiver joins, that receiver gets the chunks that were not requested.
  */
 const ALONE_SHOWN = 8
 /**
- * Share of the time spent so far: near the end a smaller saving is not worth sending twice, and all who need help would
- * compete.
+ * The least time that sending chunks twice must save, as a fraction of the time spent so far. Near the end a smaller
+ * saving is not worth the traffic, and all sites that need help would compete.
  */
 const HELP_SHARE = 0.08
 const HELP_MS_MIN = LATE_MS_MIN
 /**
- * A site that lacks more than this share of the image when no chunk is fresh is behind. It is helped whenever that
- * saves BEHIND_SAVED_SHARE of its remaining time, until it lacks less than STILL_BEHIND_SHARE. Among equal sites none
- * is so far behind.
+ * A site that lacks more than this share of the image when no chunk is fresh is behind. The source sends it duplicate
+ * chunks whenever that saves BEHIND_SAVED_SHARE of its remaining time, until it lacks less than STILL_BEHIND_SHARE.
+ * Among equal sites none is so far behind.
  */
 const BEHIND_SHARE = 1 / 4
 const STILL_BEHIND_SHARE = 1 / 16
@@ -95,20 +98,20 @@ const BEST_DECAY = 0.998
  */
 const FIRST_CHUNK_MS = 2_000
 const NEIGHBOURS_FACTOR = 4
-/** Fresh chunks tried for one in the receiver's own share of its site. */
+/** The number of random picks that try to find a fresh chunk in the receiver's share of its site's work. */
 const SHARE_TRIES = 16
-/** Candidates in a sample of the rarest. */
+/** The number of candidates among which the rarest chunk is picked. */
 const SAMPLE_SIZE = 256
 
 export type Event =
-  /** `site`: undefined if unknown; the receiver then counts as a site of its own. */
+  /** A receiver has joined. If its `site` is undefined, it counts as a site of its own. */
   | {
       readonly kind: 'receiver'
       readonly key: number
       readonly peer: PeerId
       readonly site: string | undefined
     }
-  /** Bit i of `bits`: the receiver does not need chunk `from + i`. `last`: the report is complete. */
+  /** Bit i of `bits` is set if the receiver does not need chunk `from + i`. `last` marks the report's final section. */
   | {
       readonly kind: 'needs-not'
       readonly key: number
@@ -117,7 +120,7 @@ export type Event =
       readonly bits: Uint8Array
       readonly last: boolean
     }
-  /** Bit i of `bits`: another source of this receiver holds chunk `from + i`. */
+  /** Bit i of `bits` is set if another source of this receiver holds chunk `from + i`. */
   | {
       readonly kind: 'elsewhere'
       readonly key: number
@@ -215,8 +218,8 @@ function measureRates(seeding: SuperSeeding, nowMs: number): Effect[] {
 }
 
 /**
- * A shown chunk that the receiver has not requested in time, and that others hold, comes from them: make room for
- * another.
+ * Withdraws the shown chunks that the receiver has not requested in time and that other receivers hold. It gets those
+ * chunks from them, so it can be shown other chunks instead.
  */
 function declineLate(seeding: SuperSeeding, receiver: Receiver, nowMs: number): void {
   const { requested, declined, shown, rttMs } = receiver
@@ -236,7 +239,7 @@ function measure(pace: Rate, ms: number, weight: number): void {
   pace.count = 0
 }
 
-/** How long a receiver may be silent: one and a half times its longest recent gap. */
+/** Returns how long a receiver may be silent: usually one and a half times its longest recent gap between chunks. */
 function silenceLimitMs({ fastestFirstMs }: SuperSeeding, { longestGapMs, hasReported }: Receiver): number {
   if (!hasReported) return FIRST_CHUNK_MS
   return longestGapMs === 0
@@ -260,7 +263,7 @@ function show(seeding: SuperSeeding, receiver: Receiver, nowMs: number): Effect[
     indexes.push(index)
   }
   if (indexes.length === 0) return []
-  // To the end of the queue, so that receivers take turns.
+  // Moves the receiver to the end of the map, so that receivers take turns.
   seeding.receivers.delete(receiver.key)
   seeding.receivers.set(receiver.key, receiver)
   return [{ kind: 'show', key: receiver.key, indexes }]
@@ -272,14 +275,16 @@ function roomOf(
   nowMs: number,
 ): number {
   const { rate, delayMs, rttMs, shown, joinedMs, gains } = receiver
-  // A wait behind other receivers' chunks is no delay of the link: showing more for it would make all of them wait
-  // longer.
+  // The delay is capped, because time queued behind other receivers' chunks is not latency of the link. Showing more
+  // chunks to cover it would make all receivers wait longer.
   const product = Math.ceil(2 * rate.perMs * Math.min(delayMs, rttMs + ANSWER_MS))
-  // With several receivers one chunk each until it has arrived: chunks sent side by side all arrive late.
+  // With several receivers, each is shown a single chunk until its first chunk has arrived, because chunks sent side by
+  // side all arrive late.
   const minEach = gains === 0 && receivers.size > 2 ? 1 : SHOWN_MIN
   const min = shownCount < SHOWN_TOTAL ? minEach : 0
-  // Alone: its first requests; after a round trip without a second receiver more, and then as much as it gained, which
-  // doubles each round trip, up to what a second brings.
+  // A sole receiver is first shown enough for its first requests, and more after a round trip without a second
+  // receiver. Then it is shown as much as it has gained, which doubles each round trip, up to what it gains in one
+  // second.
   const first = ((receiver.hasReported ? ALONE_SHOWN : 1) * IN_FLIGHT_BYTES_MIN) / chunkBytes
   const share = ALONE_MS / Math.max(ALONE_MS, nowMs - joinedMs)
   const alone = receivers.size > 1 ? 0 : Math.max(first, Math.floor(gains * share))
@@ -289,7 +294,7 @@ function roomOf(
   return Math.min(REQUESTS_PER_SOURCE_MAX, Math.max(min, product, alone)) - shown.size
 }
 
-/** A fresh chunk from a random place. */
+/** Picks a random fresh chunk, preferring the chunks that only this source has. */
 function pickFresh(seeding: SuperSeeding, receiver: Receiver): number | undefined {
   return pickFrom(seeding, seeding.fresh, receiver) ?? pickFrom(seeding, seeding.deferred, receiver)
 }
@@ -313,7 +318,10 @@ function pickFrom(seeding: SuperSeeding, list: number[], receiver: Receiver): nu
   return undefined
 }
 
-/** The rarest chunk, of a sample from a random place, that the receiver's site lacks and would wait too long for. */
+/**
+ * Picks a chunk to send a second time because the receiver's site would wait too long for it. It takes the rarest chunk
+ * in a sample that starts at a random index.
+ */
 function pickHelp(seeding: SuperSeeding, receiver: Receiver, nowMs: number): number | undefined {
   const { site } = receiver
   if (!receiver.hasReported) return undefined
@@ -327,7 +335,7 @@ function pickHelp(seeding: SuperSeeding, receiver: Receiver, nowMs: number): num
     if (isSet(lacked, at) || isSet(seeding.lost, at)) continue
     if (receiver.shown.has(at) || receiver.declined.has(at)) continue
     if (!isStalled && !isOwnShare(receiver, at)) continue
-    // A chunk that was shown to a neighbour is on its way to the site.
+    // A chunk that was shown to another receiver of the site will reach the site anyway.
     if (!isStalled && [...site.receivers].some(({ shown, isSilent }) => !isSilent && shown.has(at))) continue
     seen++
     if (best === undefined || weight(seeding, at) < weight(seeding, best)) best = at
@@ -335,11 +343,14 @@ function pickHelp(seeding: SuperSeeding, receiver: Receiver, nowMs: number): num
   return best
 }
 
-/** How long a receiver may gain nothing: one with neighbours may be waiting for them. */
+/**
+ * Returns how long a receiver may gain nothing before it counts as stalled. The time is longer if its site has other
+ * receivers, for which it may be waiting.
+ */
 const stallMs = ({ longestGapMs, site }: Receiver): number =>
   Math.max(LATE_MS_MIN, 1.5 * longestGapMs) * (site.receivers.size > 1 ? NEIGHBOURS_FACTOR : 1)
 
-/** Whether this receiver fetches the chunk for its site; else one of its neighbours does. */
+/** Returns whether this receiver, and not another receiver of its site, is responsible for fetching the chunk. */
 const isOwnShare = ({ site, hash }: Receiver, index: number): boolean =>
   isInShare(hash, index, site.receivers, ({ isSilent }) => !isSilent)
 

@@ -18,9 +18,9 @@ import type { SwarmPorts } from './ports.ts'
 import { Server } from './server.ts'
 
 export type Swarm = {
-  /** Requests for the same image share one download. */
+  /** Downloads an image. Requests for the same image share one download. */
   download(request: DownloadRequest): { cancel(): void }
-  /** The store has lost chunks of this image. */
+  /** Reports that the store has lost chunks of the image, so that it stops counting as complete. */
   damaged(image: ImageId): void
   /** Ends all downloads and closes all channels. */
   stop(): void

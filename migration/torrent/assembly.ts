@@ -10,7 +10,7 @@ import { chunkCount, chunkLength } from '../../storage/images/manifest.ts'
 
 /** Position of a file in its torrent. */
 export type FilePosition = {
-  /** Of the file's first byte in the torrent. */
+  /** The offset of the file's first byte in the torrent. */
   readonly offset: number
   /** Size of the file. */
   readonly bytes: number
@@ -22,7 +22,7 @@ export type FilePosition = {
 export type Span = { readonly from: number; readonly to: number }
 export type CompleteChunk = { readonly index: number; readonly content: Uint8Array }
 
-/** The first and last piece with bytes of chunk `index`. */
+/** Returns the first and the last piece that contain bytes of chunk `index`. */
 export function piecesOf(placed: FilePosition, index: number): Span {
   const start = placed.offset + index * CHUNK_BYTES
   const end = start + chunkLength(diskOf(placed), index)
@@ -32,14 +32,14 @@ export function piecesOf(placed: FilePosition, index: number): Span {
   }
 }
 
-/** The chunks with bytes of `piece`; `to` is below `from` when the file has none in it. */
+/** Returns the range of chunks that contain bytes of `piece`. `to` is below `from` if the piece lies outside the file. */
 export function chunksOf(placed: FilePosition, piece: number): Span {
   const { start, end } = partIn(placed, piece)
   if (start >= end) return { from: 0, to: -1 }
   return { from: Math.floor(start / CHUNK_BYTES), to: Math.floor((end - 1) / CHUNK_BYTES) }
 }
 
-/** The part of the file that lies in a piece, counted from the file's start. */
+/** Returns the byte range of the file that lies in a piece, counted from the file's start. */
 function partIn(
   { offset, bytes, pieceBytes, torrentBytes }: FilePosition,
   piece: number,

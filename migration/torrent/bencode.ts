@@ -10,9 +10,12 @@ import { GodwitError } from '../../protocols/errors.ts'
 export type Bencoded = number | Uint8Array | readonly Bencoded[] | BencodedDictionary
 export type BencodedDictionary = { readonly [key: string]: Bencoded }
 
-/** A .torrent needs five: a path's list, in a file, in the list of files, in the info, in the torrent. */
+/**
+ * The deepest nesting that is accepted. A .torrent needs five levels: the torrent, its info, the list of files, a file,
+ * and its path.
+ */
 const DEPTH_MAX = 32
-/** 2^53 has 16 digits; with a sign 17. */
+/** The most digits in a number. 2^53 has 16 digits, or 17 characters with a sign. */
 const DIGITS_MAX = 17
 
 const INTEGER = 0x69
@@ -141,5 +144,5 @@ function write(value: Encodable, parts: Uint8Array[]): void {
   writeText('e')
 }
 
-/** `Array.isArray` does not narrow a readonly array. */
+/** Tests for an array. It exists because `Array.isArray` does not narrow the type of a readonly array. */
 export const isList = <T>(value: T | readonly T[] | object): value is readonly T[] => Array.isArray(value)

@@ -3,23 +3,24 @@
  * fit the window. webtorrent's own picker examines every piece for every block; with a window it examines few, and the
  * incomplete chunks fit into memory.
  *
- * Invariant: a requested chunk stays requested until it is complete, because its pieces are stored nowhere else. One
- * that no peer has any more gives its place to another, up to twice the window.
+ * Invariant: a requested chunk stays requested until it is complete, because its pieces are stored nowhere else. A
+ * requested chunk that no peer has any more does not count against the window, as long as all requests fit in twice the
+ * window.
  */
 export type WindowState = {
   readonly chunks: number
   readonly isHere: (chunk: number) => boolean
-  /** Requested and not complete. */
+  /** The chunks that are requested and not yet complete. */
   readonly requested: ReadonlySet<number>
-  /** Whether connected peers have all of its pieces. */
+  /** Returns whether the connected peers have all pieces of the chunk. */
   readonly isAvailable: (chunk: number) => boolean
-  /** Chunks in the window; at least 1. */
+  /** The size of the window in chunks, at least 1. */
   readonly window: number
   /** All chunks before this one are complete. */
   readonly from: number
 }
 
-/** Further chunks to request, ascending. */
+/** Returns further chunks to request, in ascending order. */
 export function nextChunks({ chunks, isHere, requested, isAvailable, window, from }: WindowState): number[] {
   let inProgress = 0
   for (const chunk of requested) if (isAvailable(chunk)) inProgress++

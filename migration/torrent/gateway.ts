@@ -1,5 +1,5 @@
 /**
- * Port: imports images from outside the mesh, and publishes images to BitTorrent clients. Implemented by
+ * The port that imports images from outside the mesh, and publishes images to BitTorrent clients. Implemented by
  * migration/gateway. Whatever other hosts send, at worst an import fails.
  */
 import type { Done } from '../../protocols/outcome.ts'
@@ -12,16 +12,19 @@ export type FetchTerms = {
   /** A magnet link, a path that ends in .torrent, or an http or https URL of a .torrent or an image. */
   readonly source: string
   readonly format: ImageFormat | 'auto'
-  /** Path, end of a path or number of the file in a torrent; empty: the torrent has a single file. */
+  /**
+   * The wanted file of a torrent, by its path, the end of its path, or its number. It is empty if the torrent has a
+   * single file.
+   */
   readonly file: string
   /** `address:port` of BitTorrent clients to connect to. */
   readonly peers: readonly string[]
   /** Whether to search for clients in the public DHT. */
   readonly dht: boolean
-  /** `sha256:HEX` or `sha512:HEX` of the file; empty: unknown. */
+  /** The expected checksum of the file, as `sha256:HEX` or `sha512:HEX`. It is empty if unknown. */
   readonly checksum: string
   readonly container?: ContainerTerms | undefined
-  /** Limit on what the import receives. */
+  /** The rate limit for the import's download. */
   readonly bytesPerSecond?: number | undefined
 }
 
@@ -30,7 +33,7 @@ export type FetchFigures = {
   readonly doneBytes: number
   readonly totalBytes: number
   readonly wireBytes: number
-  /** Connected clients. */
+  /** The number of connected BitTorrent clients. */
   readonly sources: number
 }
 
@@ -40,7 +43,10 @@ export type ImportedImage = {
   readonly newBytes: number
 }
 
-/** Address on which an image is published: one of this host, and all of them only if the operator says so. */
+/**
+ * The address on which an image is published. It is one address of this host, unless the operator asks for all
+ * addresses.
+ */
 export type Listen = { readonly host: string; readonly port: number }
 
 export type Publication = {
@@ -51,26 +57,29 @@ export type Publication = {
 
 export type PublicationStatus = {
   readonly infoHash: string
-  /** The address in use; empty while there is none. */
+  /** The address on which the image is served, or empty while it is not served. */
   readonly address: string
   readonly peers: number
-  /** Since this peer started. */
+  /** The bytes uploaded since this peer started. */
   readonly uploadedBytes: number
 }
 
-/** An import that was interrupted and is not running. The same import continues where it stopped. */
+/** An import that was interrupted and is not running. Repeating the import continues where it stopped. */
 export type UnfinishedImport = {
   readonly id: string
-  /** As the operator named it, without secrets. */
+  /** The source as the operator named it, with secrets removed. */
   readonly source: string
-  /** Size of the chunks that it stored. */
+  /** The size of the chunks that the import has stored. */
   readonly storeBytes: number
-  /** Size of its file, if that has to be converted. */
+  /** The disk space taken by the partly downloaded file, if the image has to be converted. */
   readonly fileBytes: number
 }
 
 export type Gateway = {
-  /** What has arrived stays when the import fails or the peer dies; the next call for the same source continues. */
+  /**
+   * Imports an image. The received data is kept if the import fails or the peer dies, and the next call for the same
+   * source resumes from there.
+   */
   fetch(
     terms: FetchTerms,
     onProgress: (figures: FetchFigures) => void,
@@ -96,13 +105,16 @@ export type Gateway = {
    * import that was not continued for a week is deleted.
    */
   mark(marked: ChunkNames, without: ReadonlySet<string>, done: Done<void>): void
-  /** @param counted Chunks that do not count for `storeBytes`; the others are added to them. */
+  /**
+   * Lists the unfinished imports.
+   * @param counted The chunks to leave out of `storeBytes`. Every chunk that this call counts is added to the set.
+   */
   unfinished(done: Done<UnfinishedImport[]>, counted?: ChunkNames): void
   /** Deletes an unfinished import; its chunks become garbage. */
   deleteUnfinished(id: string, done: Done<void>): void
 }
 
-/** `ADDRESS:PORT` with an IP address; port 0 means any free port. Undefined when it is not of this form. */
+/** Parses `ADDRESS:PORT` with an IP address, where port 0 means any free port. Returns undefined for any other form. */
 export function parseListen(text: string): Listen | undefined {
   const [, six, four, port] =
     /^(?:\[([0-9a-fA-F:.]+)\]|([0-9]+\.[0-9]+\.[0-9]+\.[0-9]+)):([0-9]{1,5})$/.exec(text) ?? []

@@ -1,15 +1,15 @@
-/** Magnet links (BEP 9): the torrent's hash, its trackers and peers. Other parameters are ignored. */
+/** Parses magnet links (BEP 9) into the torrent's hash, its trackers and peers. Other parameters are ignored. */
 import { GodwitError } from '../../protocols/errors.ts'
 import { TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../protocols/limits.ts'
 import { isTracker } from './metainfo.ts'
 
 export type Magnet = {
-  /** 40 hexadecimal digits. */
+  /** The torrent's info hash, as 40 hexadecimal digits. */
   readonly infoHash: string
-  /** Empty when the link has none. */
+  /** The display name, or empty if the link has none. */
   readonly name: string
   readonly trackers: readonly string[]
-  /** `address:port`. */
+  /** The peers that the link names, as `address:port`. */
   readonly peers: readonly string[]
 }
 
@@ -44,7 +44,7 @@ function hashOf(topic: string): string | undefined {
   return /^[A-Z2-7]{32}$/i.test(found) ? fromBase32(found.toUpperCase()) : undefined
 }
 
-/** RFC 4648: 32 characters are exactly 20 bytes. */
+/** Converts base32 (RFC 4648) to hexadecimal. 32 characters are exactly 20 bytes, so there is no padding. */
 function fromBase32(text: string): string {
   const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567'
   const bits = Array.from(text, (character) => alphabet.indexOf(character).toString(2).padStart(5, '0')).join(
@@ -54,7 +54,8 @@ function fromBase32(text: string): string {
 }
 
 /**
- * An IP address and a port, as `192.0.2.1:6881` or `[2001:db8::1]:6881`. No host names, so that nothing is looked up.
+ * Returns whether the text is an IP address and a port, such as `192.0.2.1:6881` or `[2001:db8::1]:6881`. Host names
+ * are rejected, so that nothing is looked up.
  */
 export function isPeerAddress(text: string): boolean {
   const [, port] = /^(?:\[[0-9a-fA-F:.]+\]|[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+):([0-9]{1,5})$/.exec(text) ?? []

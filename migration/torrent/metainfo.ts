@@ -18,7 +18,10 @@ import {
 import { type Bencoded, type BencodedDictionary, decode, encode, isList } from './bencode.ts'
 
 export type TorrentFile = {
-  /** For display, and to choose a file: its parts joined with /. No file is ever written under this name. */
+  /**
+   * The file's path, joined with `/`. It serves only for display and for choosing a file. No file is ever written under
+   * this name.
+   */
   readonly path: string
   readonly offset: number
   readonly bytes: number
@@ -30,12 +33,12 @@ export type Metainfo = {
   readonly name: string
   readonly bytes: number
   readonly pieceBytes: number
-  /** 20 bytes for each piece. */
+  /** The concatenated SHA-1 hashes of the pieces, 20 bytes each. */
   readonly pieces: Uint8Array
-  /** In the torrent's order, without padding files (BEP 47). */
+  /** The files in the torrent's order, without padding files (BEP 47). */
   readonly files: readonly TorrentFile[]
   readonly private: boolean
-  /** Only those over HTTP and UDP. */
+  /** The URLs of the torrent's HTTP and UDP trackers. Other trackers are left out. */
   readonly trackers: readonly string[]
   /** The encoded info dictionary. */
   readonly info: Uint8Array
@@ -49,7 +52,10 @@ const TRACKER = /^(https?|udp):\/\/[^\s]{1,1000}$/
 export const pieceCount = ({ bytes, pieceBytes }: Pick<Metainfo, 'bytes' | 'pieceBytes'>): number =>
   Math.ceil(bytes / pieceBytes)
 
-/** @throws GodwitError IMAGE_INVALID for `what`, and no other error, whatever the bytes are. */
+/**
+ * Parses and validates a .torrent.
+ * @throws GodwitError IMAGE_INVALID that names `what`, and no other error, whatever the bytes are.
+ */
 export function parseMetainfo(torrent: Uint8Array, what = 'the torrent'): Metainfo {
   const fail: Fail = (why) => {
     throw new GodwitError({ code: 'IMAGE_INVALID', path: what, why })
@@ -129,7 +135,7 @@ function filesOf(
   return { files, bytes: offset }
 }
 
-/** One part of a path: it must not leave a folder, nor contain terminal control characters. */
+/** Validates one component of a path. It must not escape its folder, nor contain terminal control characters. */
 function nameOf(value: Bencoded | undefined, fail: Fail): string {
   if (!(value instanceof Uint8Array)) return fail('a name in it is none')
   const name = Buffer.from(value.buffer, value.byteOffset, value.length).toString('utf8')
@@ -155,10 +161,13 @@ function trackersOf(top: BencodedDictionary): string[] {
   return [...found]
 }
 
-/** Over HTTP or UDP. Trackers over WebSockets know only browsers. */
+/** Returns whether the URL is an HTTP or UDP tracker. WebSocket trackers are of no use, because they list only browsers. */
 export const isTracker = (url: string): boolean => TRACKER.test(url) && URL.canParse(url)
 
-/** Piece size for an image: a chunk, or the smallest power of two with at most TORRENT_PIECES_WANTED pieces. */
+/**
+ * Returns the piece size for an image: the smallest power of two, from the chunk size up, that gives at most
+ * TORRENT_PIECES_WANTED pieces.
+ */
 export function pieceBytesFor(bytes: number): number {
   let pieceBytes = CHUNK_BYTES
   while (bytes / pieceBytes > TORRENT_PIECES_WANTED && pieceBytes < TORRENT_PIECE_BYTES_MAX) pieceBytes *= 2
@@ -167,7 +176,7 @@ export function pieceBytesFor(bytes: number): number {
 
 export type Published = Pick<Metainfo, 'name' | 'bytes' | 'pieceBytes' | 'pieces' | 'private' | 'trackers'>
 
-/** Makes a .torrent with one file. The same image, name and flag give the same torrent on every peer. */
+/** Makes a .torrent with one file. The same image, name and `private` flag give the same torrent on every peer. */
 export function buildMetainfo(torrent: Published): Uint8Array {
   const { name, bytes, pieceBytes, pieces, trackers } = torrent
   return encode({
@@ -185,7 +194,7 @@ export function buildMetainfo(torrent: Published): Uint8Array {
 
 /**
  * Chooses the only file of a torrent, or the one that `wanted` names by its path, the end of its path, or its number
- * from 1. Undefined when that is not a single file.
+ * from 1. Returns undefined unless exactly one file matches.
  */
 export function chooseFile(
   files: readonly TorrentFile[],

@@ -4,7 +4,10 @@
  */
 import { decode as decodeStrictly, encode } from '../torrent/bencode.ts'
 
-/** Behaves as the package does: null for empty input, accepts text or bytes, ignores what follows the first value. */
+/**
+ * Decodes as the package `bencode` does: it accepts text or bytes, returns null for empty input, and ignores what
+ * follows the first value.
+ */
 const decode = (data: Uint8Array | string | null): unknown =>
   data === null || data.length === 0
     ? null

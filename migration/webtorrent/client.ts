@@ -28,7 +28,7 @@ const REPLACEMENTS: Readonly<Record<string, string>> = {
 
 let loaded: Promise<ClientClass> | undefined
 
-/** Modules load once in a thread. */
+/** Loads webtorrent, once in each thread. */
 const load = (): Promise<ClientClass> => (loaded ??= loadGuarded())
 
 async function loadGuarded(): Promise<ClientClass> {
@@ -49,16 +49,16 @@ async function loadGuarded(): Promise<ClientClass> {
   return client
 }
 
-/** Limits the bytes of one direction: asked before they are transferred. */
+/** A rate limiter for one direction, which is asked before bytes are transferred. */
 type Limiter = {
-  /** True when the bytes need not wait; they are counted then. */
+  /** Counts the bytes and returns true if they may be transferred without waiting. */
   tryPass(bytes: number): boolean
   /** Resolves when the bytes may be transferred. */
   pass(bytes: number): Promise<void>
 }
 
 type ClientTerms = {
-  /** Without it the client does not listen. */
+  /** The address to listen on. Without it the client accepts no connections. */
   readonly listen?: Listen
   /** Searches for peers in the public DHT, from a UDP port on all interfaces. */
   readonly dht: boolean
@@ -106,8 +106,8 @@ export async function openClient(
 }
 
 /**
- * webtorrent asks its limiters only if they are on. This rate never limits: after a pause each would let a second's
- * worth pass at once.
+ * A rate that never limits. Some rate must be set, because webtorrent consults its limiters only then. Its own limiters
+ * are not used, because after a pause each would let a second's worth of bytes pass at once.
  */
 const UNLIMITED = Number.MAX_SAFE_INTEGER
 

@@ -1,13 +1,13 @@
 /**
- * Replaces the package `cross-fetch-ponyfill`, through which webtorrent asks trackers. So they are reached as web servers are: by the
- * host's proxy and CA certificates, and under the same rules for redirects.
+ * Replaces the package `cross-fetch-ponyfill`, through which webtorrent asks trackers. Trackers are thus reached like
+ * any web server: with the host's proxy and CA certificates, and under the same rules for redirects.
  */
 import { TORRENT_BYTES_MAX } from '../../protocols/limits.ts'
 import { requestUrl } from '../gateway/web-request.ts'
 
 type Options = { readonly headers?: Readonly<Record<string, string>>; readonly signal?: AbortSignal }
 
-/** The signal of webtorrent ends a request sooner. */
+/** The default timeout of a tracker request. webtorrent's own abort signal ends a request sooner. */
 const ANSWER_MS = 60_000
 
 async function fetchTracker(

@@ -18,7 +18,7 @@ type GuardedWire = {
   readonly _readableState: { readonly buffered: number }
   /** Ends requests and timers, and ignores all further messages. */
   _onFinish(): void
-  /** Requests that wait for room, and the timer that checks for it. */
+  /** The requests that wait until the wire has capacity for their answers. `timer` polls for that capacity. */
   waiting?: Request[]
   timer?: NodeJS.Timeout | undefined
 }
@@ -31,9 +31,12 @@ export type WireClass = {
   }
 }
 
-/** Blocks read for one peer at once. */
+/** The most blocks that are read for one peer at once. */
 const READING_MAX = 8
-/** Time in which a peer takes TORRENT_UNSENT_BYTES_MAX at 1.6 Gbit/s. */
+/**
+ * The interval at which waiting requests are retried. At 1.6 Gbit/s a peer drains TORRENT_UNSENT_BYTES_MAX in this
+ * time.
+ */
 const CHECK_MS = 5
 
 export function guard({ prototype }: WireClass): void {
@@ -59,7 +62,7 @@ export function guard({ prototype }: WireClass): void {
     _onCancel.call(this, ...request)
   }
 
-  /** The wire's own `destroy` ends the stream only after all pending writes. */
+  /** Closes a wire at once. The wire's own `destroy` would wait for all pending writes. */
   function disconnect(wire: GuardedWire): void {
     if (wire.destroyed) return
     wire._onFinish()

@@ -16,14 +16,17 @@ declare module 'webtorrent' {
     readonly utp: boolean
     readonly webSeeds: boolean
     readonly maxConns: number
-    /** Passed to net.Server.listen as it is, so an address is possible. */
+    /** webtorrent passes this value unchanged to `net.Server.listen`, so it can name a host as well as a port. */
     readonly torrentPort: { readonly host: string; readonly port: number }
-    /** Bytes per second; the limiters are off without them. */
+    /** The rate limits in bytes per second. Without them webtorrent does not consult its limiters. */
     readonly uploadLimit: number
     readonly downloadLimit: number
   }
 
-  /** From the package speed-limiter: all connections of a client ask it before they transfer bytes in one direction. */
+  /**
+   * A rate limiter from the package speed-limiter. All connections of a client ask it before they transfer bytes in one
+   * direction.
+   */
   export type ThrottleGroup = {
     setChunksize(bytes: number): void
     bucket: {

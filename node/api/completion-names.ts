@@ -24,7 +24,7 @@ export function completionNames(context: Context) {
     ),
     site: sites,
     group: ['mesh', ...sites.map((name) => `site/${name}`)],
-    // A name without a site means this site.
+    // VMs of this site are listed without the site's name, which is the default.
     vm: [...listedVms(context)].map(({ name, site }) => (site === own ? name : `${site}/${name}`)),
     project: namesOf(projectsOf(mesh)),
     network: namesOf(networksOf(mesh)),

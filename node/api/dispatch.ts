@@ -19,10 +19,16 @@ import { loadFeature } from '../features/loader.ts'
 import { REQUEST_NAMES } from '../rpc/request-permissions.ts'
 import { withPeerNames } from '../toolkit/peer-naming.ts'
 
-/** Says why this peer may not act. While it may not, only reads by operators are answered. */
+/**
+ * Returns the reason why this peer may not act, if there is one. In that state the peer answers only operators' read
+ * requests.
+ */
 type Refusal = () => Failure | undefined
 
-/** `context` is called at each request: it is complete only after the handlers are made. */
+/**
+ * Returns a handler for each request name. `context` is a function, because the context is complete only after the
+ * handlers are made.
+ */
 export function handlers(context: () => Context, refusal: Refusal): Record<string, Handler> {
   const handlerFor =
     (method: string): Handler =>
@@ -37,7 +43,8 @@ function* answer(context: Context, call: Call<never>, refusal: Refusal): Routine
   const before = context.agreement.mesh.state
   const outcome = withVolumeHint(context, yield* attempt(perform(context, call, refusal)), call.hops)
   if (!isMethod(call.method) || call.hops > 0) return must(outcome)
-  // The state is empty while this peer changes to a recovered log.
+  // The mesh's state is empty while this peer switches to a recovered log. Peer names then come from the state before
+  // the request.
   const { state } = context.agreement.mesh
   return must(withPeerNames(state.mesh === '' ? before : state, withHintSites(context, outcome)))
 }
@@ -54,7 +61,10 @@ function* perform(context: Context, call: Call<never>, refusal: Refusal): Routin
   return yield* followVm(context, call, (followed) => inCurrentLogs(context, row, followed, handle))
 }
 
-/** What a handler misses before its first wait may have been created a moment ago, on any peer. So it runs again with current logs. */
+/**
+ * Runs a handler. If it fails with NOT_FOUND before its first wait, the object may have just been created through
+ * another peer. So this peer catches up with the logs and runs the handler again.
+ */
 function* inCurrentLogs(
   context: Context,
   row: Operation,

@@ -1,5 +1,6 @@
 /**
- * Finds a VM again when a command has missed it, because this peer's copies are a moment behind the operator's last command.
+ * Finds a VM again when a command has missed it, because this peer's copies of the state are a moment behind the
+ * operator's last command.
  *
  *   the VM was                          the command meets               it goes again to
  *   moving from this site to another    its mark, no VM, or no guest    its new site, if the mesh's log has the take by now
@@ -22,7 +23,8 @@ type Run<C> = (call: C) => Routine<unknown>
 
 /** Runs an operation on the VM that `call` names. */
 export function* followVm<C extends Named>(context: Context, call: C, run: Run<C>): Routine<unknown> {
-  // A VM that is arriving, or has only its points left, is known to the operation alone.
+  // The operation runs even if the VM is not found here, because only the operation can find a VM that is arriving or
+  // has only recovery points left.
   if (!findVm(context, call.params.name).ok) return yield* runOrRepeat(context, call, undefined, run)
   const vm = yield* requireVm(context, call.params.name)
   const outcome = yield* attempt(runOrRepeat(context, call, vm, run))
@@ -52,7 +54,8 @@ function* runOrRepeat<C extends Named>(
   else if (isMissing(failure) && !isHere && call.hops === 0) {
     const resolution = yield* searchVm(context, call.params.name)
     if (resolution.kind === 'found') found = resolution.vm
-    // Otherwise another VM is missing, such as a dependency of one that has just been created here.
+    // If the named VM has appeared on this peer meanwhile, the original failure is kept. It is then about another VM,
+    // such as a dependency of the new VM.
     else if (before !== undefined || !findVm(context, call.params.name).ok) refuse(resolution.failure)
   }
   if (found === undefined || (found.id === before?.id && found.siteId === before.siteId)) refuse(failure)

@@ -1,6 +1,7 @@
 /**
- * What a command says when the peer to which it was passed on does not answer: that nothing was changed, or that it may have been
- * carried out, and how to find out. A command that the site's log can record without the VM's host is passed to another peer instead.
+ * Decides what a command reports when the peer to which it was forwarded does not answer: that nothing was changed, or
+ * that it may have been carried out, and how to find out. A command that the site's log can record without the VM's
+ * host is passed to another peer instead.
  */
 import { must, refuse } from '../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, spawn } from '../base/routine.ts'
@@ -9,9 +10,12 @@ import type { Operation } from '../rpc/operations.ts'
 import { findVm } from '../toolkit/lookup.ts'
 import type { Context } from '../features/context.ts'
 
-/** The peer that is gone may have led its site. An election takes less. */
+/**
+ * The wait before a retry. The unreachable peer may have been its site's leader, and an election takes less time than
+ * this.
+ */
 const ELECTION_MS = 5_000
-/** A connection that is refused fails sooner. One that fails later may have carried the request. */
+/** A refused connection fails within this time. A connection that fails later may have delivered the request. */
 const REFUSED_MS = 500
 
 /** Runs an operation, and adds to its failure what is known of its effect. */
@@ -39,7 +43,8 @@ export function* withEffect(
   if (failure.code === 'TIMEOUT' && failure.what === 'the request')
     refuse({ ...failure, next: `${check}: the command may have been carried out` })
   if (failure.code === 'OUTCOME_UNKNOWN') refuse({ ...failure, check })
-  // With an effect it comes from a peer that is nearer to the silent one.
+  // A failure that already states its effect is passed on, because it comes from a peer that is closer to the
+  // unreachable peer.
   if (failure.code !== 'PEER_UNREACHABLE' || failure.effect !== undefined) refuse(failure)
   const { afterMs, peer } = failure
   const wasDialled = agreement.mesh.state.peers[peer] !== undefined && !connected.has(peer)

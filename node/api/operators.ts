@@ -1,4 +1,7 @@
-/** What the port for operators at other machines needs of its peer: it admits them, and holds their requests to their rights. */
+/**
+ * The functions that the port for remote operators needs from its peer: logging operators in, and checking their
+ * requests against their rights.
+ */
 import { type Failure, failureOf } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
@@ -11,18 +14,21 @@ import type { Context } from '../features/context.ts'
 export type Operators = {
   /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */
   isWanted(): boolean
-  /** Undefined for a stranger, and for one who was removed or has expired. */
+  /** Returns the operator's name, or undefined if the operator is unknown, removed or expired. */
   nameOf(id: PeerId): string | undefined
-  /** The operator's rights, in words. */
+  /** Describes the operator's rights as text. */
   rightsOf?(id: PeerId): string
   login(id: PeerId, login: Login, done: Done<Welcome>): void
   /** Answers a request as far as the operator's rights allow. */
   ask(id: PeerId, asking: Asking): void
-  /** For guests that are closed to other sites (node/toolkit/closed-guests.ts). */
+  /**
+   * Returns a failure if the request would access a guest that is closed to other sites
+   * (node/toolkit/closed-guests.ts).
+   */
   refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
 }
 
-/** They give rights, so the peer names the operator that asks. */
+/** The requests that grant rights. The peer adds the requesting operator to their parameters as `sponsor`. */
 const SPONSORED: ReadonlySet<string> = new Set([
   'token.create',
   'token.create-operator',

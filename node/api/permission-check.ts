@@ -1,5 +1,5 @@
 /**
- * Checks every request and proposal of another peer by request-permissions.ts and the rows of the commands. The
+ * Checks every request and proposal of another peer against request-permissions.ts and the tables of log commands. The
  * journal names the peers that asked for a change, also when it was refused.
  */
 import type { Clock } from '../../protocols/clock.ts'
@@ -35,7 +35,7 @@ import type { Border } from './signers/border.ts'
 type Dependencies = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
   readonly site: Pick<Group<SiteState, SiteCommand>, 'isMember' | 'state'>
-  /** The site of a group; undefined if it is unknown. */
+  /** Returns the site that a Raft group belongs to, or undefined if that is unknown. */
   readonly siteOf: (group: string) => string | undefined
   readonly tryToCatchUp: (group: GroupName) => Routine
   readonly vmName: (vm: string) => string | undefined
@@ -45,7 +45,10 @@ type Dependencies = {
 
 type Ports = { readonly clock: Clock; readonly events: Events }
 
-/** They rest on an entry of the site's log that may be a moment old. */
+/**
+ * The requests that are authorised by an invitation in the site's log. That entry may be too new to have reached this
+ * peer.
+ */
 const INVITED: ReadonlySet<string> = new Set(['move.permit', 'move.reserve'])
 
 const MINUTE_MS = 60_000
@@ -57,7 +60,7 @@ export class Guard {
   readonly #site: string
   readonly #ports: Ports
   readonly #deps: () => Dependencies
-  /** Journal lines of this minute, by peer. */
+  /** The number of journal lines about each peer in the current minute. */
   #noted = new Map<PeerId, number>()
   #minute = 0
 
@@ -67,7 +70,10 @@ export class Guard {
     this.#deps = deps
   }
 
-  /** Answers as far as the asker's site may know. Refuses only with the current log of the mesh: this copy may lack an admission or a grant. */
+  /**
+   * Authorises and answers a peer's request, and filters the answer to what that peer's site may see. Before refusing,
+   * it catches up with the log, because this peer's copy may lack a recent admission or grant.
+   */
   *answer(request: Call<unknown> & { readonly from: PeerId }, send: Parameters<Gate>[1]): Routine<unknown> {
     const { from, method, params } = request
     const { context, tryToCatchUp, vmName } = this.#deps()
@@ -106,20 +112,25 @@ export class Guard {
     return yield* admitPeer(context, border, from, method as RequestName, params)
   }
 
-  /** Why a proposal may not enter the log. @throws GodwitError if its command is unreadable. */
+  /**
+   * Returns the reason why a proposal may not enter the log, or undefined if it may.
+   * @throws GodwitError if the proposal's command cannot be decoded.
+   */
   proposal(from: PeerId, asked: Asked, passedOn: boolean, group: Proposed): Failure | undefined {
     const { name } = group
     const isMesh = name === MESH_GROUP
     // Only a group's leader proposes its timing and features.
     if (asked.kind === 'timing' || asked.kind === 'feature')
       return this.#named({ code: 'FORBIDDEN', what: asked.kind, peer: from, allowed: 'leader' })
-    // A witness in another site has its vote, and none of the trust that other voters have.
+    // A witness at another site votes, but is not trusted like the other voters.
     const isVoter =
       votersOf(group.status().configuration).map(peerOf).includes(from) && !isWitnessOf(group, from)
-    // The forwarding peer has lost its vote. After NO_LEADER, the proposal is sent again.
+    // Only a trusted voter may forward proposals, and the forwarding peer may have just lost its vote. NO_LEADER makes
+    // the proposer send the proposal again.
     if (passedOn && !(isVoter && (!isMesh || isTrusted(this.#deps().mesh.state, from))))
       return { code: 'NO_LEADER', group: name, afterMs: 0 }
-    // In another peer's session, that peer would take the answer for one of its own.
+    // A peer may not propose in another peer's session, because the session's owner would mistake the result for the
+    // answer to its own proposal.
     const owner = asked.kind === 'open' ? undefined : group.ownerOf(asked.session)
     if (!passedOn && ((asked.by ?? from) !== from || (owner ?? from) !== from))
       return this.#named({ code: 'FORBIDDEN', what: 'a session', peer: from, allowed: 'itself' })
@@ -147,7 +158,10 @@ export class Guard {
     return refused
   }
 
-  /** Whether a peer may read a group's log: every peer the mesh's, the peers, members and copy holders of a site that of the site. */
+  /**
+   * Returns whether a peer may read a group's log. Every peer may read the mesh's log. A site's log is open to the
+   * site's peers, the group's members, and the holders of log copies.
+   */
   mayFollow(from: PeerId, group: Proposed): boolean {
     if (group.name === MESH_GROUP) return true
     const site = this.#deps().siteOf(group.name)
@@ -171,8 +185,9 @@ export class Guard {
   }
 
   /**
-   * While the mesh's log does not know a peer, as during a recovery, the members of a site's group count as peers of the site. Without
-   * any state of the mesh, every admitted peer does.
+   * Returns the site that a peer counts as belonging to. While the mesh's log does not know the peer, as during a
+   * recovery, a member of a site's group counts as a peer of that site. If the mesh's state is empty, every admitted
+   * peer does.
    */
   #siteOf(
     peer: PeerId,
@@ -186,7 +201,7 @@ export class Guard {
     return listed === this.#site && this.#deps().border.disowns(peer) ? undefined : listed
   }
 
-  /** With the name of the peer in place of its id. */
+  /** Replaces the peer's id in a failure with the peer's name. */
   #named(refused: Failure): Failure {
     return 'peer' in refused ? { ...refused, peer: this.#nameOf(refused.peer) } : refused
   }
@@ -210,7 +225,7 @@ export class Guard {
   }
 }
 
-/** The log whose newest entries could lift a refusal. */
+/** Returns the log whose newest entries could lift a refusal. */
 function logThatMayLag({ code }: Failure, method: string): GroupName | undefined {
   if (INVITED.has(method) && (code === 'SIGNATURE_NEEDED' || code === 'SITE_LIMITED')) return 'site'
   return ['FORBIDDEN', 'GUESTS_CLOSED', 'SITE_LIMITED'].includes(code) ? 'mesh' : undefined

@@ -25,7 +25,10 @@ const NEEDS: Readonly<Record<string, Parameters<typeof limitOf>[1]>> = {
   'backup.capture': 'recovery point',
 }
 
-/** Only the VM's own site has its spec. Other sites pass the request on to it. */
+/**
+ * Returns a failure if the VM's runtime does not support the request. Only the VM's own site has its spec, so other
+ * sites forward the request unchecked.
+ */
 export function refusedForRuntime(
   context: Context,
   method: string,

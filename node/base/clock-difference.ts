@@ -1,21 +1,27 @@
-/** Compares this host's wall clock with those of other peers. Godwit works with any; expiry times and logs need a correct one. */
+/**
+ * Compares this host's wall clock with those of other peers. Godwit works with any clock, but expiry times and logs
+ * need a correct clock.
+ */
 
-/** The clock of another peer in its last report, and the age of that. */
+/** Another peer's wall-clock time in its last report, and the age of that report. */
 export type PeerClock = { readonly wallMs: number; readonly ageMs: number }
 
-/** Reports take seconds to arrive. Tokens are valid for hours, and people compare logs by minutes. */
+/**
+ * The smallest clock difference that is reported. Smaller differences do not matter: reports take seconds to arrive,
+ * tokens are valid for hours, and people compare logs by minutes.
+ */
 const OFF_MS = 60_000
 
-/** How far `wallMs` is ahead of the median of the others; undefined when there are none. */
+/** Returns how far `wallMs` is ahead of the median of the other peers' clocks, or undefined if there are no other peers. */
 export function clockAheadMs(wallMs: number, others: readonly PeerClock[]): number | undefined {
   const ahead = others.map((other) => wallMs - (other.wallMs + other.ageMs)).toSorted((a, b) => a - b)
   const [low, high] = [ahead[(ahead.length - 1) >> 1], ahead[ahead.length >> 1]]
   if (low === undefined || high === undefined) return undefined
-  // With two in the middle, the difference to the closer one counts.
+  // With an even number of clocks, the median is whichever of the two middle clocks is closer to this host's.
   return Math.abs(low) < Math.abs(high) ? low : high
 }
 
-/** As a phrase; undefined while the difference does not matter. */
+/** Describes a clock difference in words. Returns undefined if it is too small to matter. */
 export function describeClock(aheadMs: number | null | undefined): string | undefined {
   const minutes = Math.round(Math.abs(aheadMs ?? 0) / 60_000)
   if (Math.abs(aheadMs ?? 0) < OFF_MS) return undefined

@@ -1,6 +1,6 @@
 /** Small functions on lists and maps. */
 
-/** By code units, so that every peer sorts alike whatever its locale. */
+/** Compares strings by code units, so that every peer sorts alike whatever its locale. */
 export const compare = (a: string, b: string): number => (a < b ? -1 : Number(a > b))
 
 /** Sets an entry as the newest, and deletes the oldest ones beyond `sizeMax`. */
@@ -10,7 +10,7 @@ export function setNewest<K, V>(map: Map<K, V>, key: K, value: V, sizeMax: numbe
   for (const oldest of map.keys()) if (map.size > sizeMax) map.delete(oldest)
 }
 
-/** The first result that is defined, as of a table of checks. Later rows are not asked. */
+/** Calls `ask` for each row in order, and stops at the first result that is not undefined. */
 export const firstDefined = <T, R>(rows: readonly T[], ask: (row: T) => R | undefined): R | undefined =>
   rows
     .values()

@@ -4,12 +4,12 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import about from '../../package.json' with { type: 'json' }
 
-/** @returns '' in sources without their history, and on a host without git. */
+/** Returns the commit's id, or an empty string if the sources have no git history or the host has no git. */
 export function commit(): string {
-  // Packages have it in a file (packaging/application.ts).
+  // A packaged build has the commit in a file (packaging/application.ts).
   if ('commit' in about) return String(about.commit)
   const root = join(import.meta.dirname, '../..')
-  // Otherwise git would tell the commit of a repository around these sources.
+  // Without this check, git would report the commit of any repository that encloses these sources.
   if (!existsSync(join(root, '.git'))) return ''
   const git = spawnSync('git', ['describe', '--always', '--dirty'], { cwd: root, encoding: 'utf8' })
   return git.status === 0 ? git.stdout.trim() : ''

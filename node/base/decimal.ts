@@ -1,6 +1,9 @@
 /** Reads numbers as people write them, with a decimal point or comma. */
 
-/** Undefined when a comma may separate thousands as well as decimals: 1,234. */
+/**
+ * Parses a decimal number. Returns undefined for invalid text, and if a comma could separate either thousands or
+ * decimals, as in 1,234.
+ */
 export function parseDecimal(text: string): number | undefined {
   const plain = text.replaceAll(/(?<=\d)[\s'](?=\d{3}\b)/g, '')
   if (/^\d+(\.\d+)?$/.test(plain)) return Number(plain)

@@ -3,7 +3,7 @@ import { parseDecimal } from './decimal.ts'
 
 const DAY_MS = 86_400_000
 
-/** A month and a year are rounded up, so that nothing is deleted early. */
+/** The length of each unit. A month and a year are rounded up, so that retention rules delete nothing early. */
 export const UNIT_MS = {
   s: 1_000,
   m: 60_000,
@@ -26,7 +26,10 @@ const SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(y|years?)$/i, UNIT_MS.y],
 ]
 
-/** NaN if the text is not a duration. @param bareMs The unit of a number alone, which is otherwise not a duration. */
+/**
+ * Parses a duration into milliseconds. Returns NaN if the text is not a duration.
+ * @param bareMs The unit of a bare number. Without it, a bare number is invalid.
+ */
 export function durationMs(text: string, bareMs = Number.NaN): number {
   const typed = text.trim()
   const parts = [...typed.matchAll(/(\d[\d.,]*)\s*([a-zµμ]+)\s*/giy)]
@@ -38,7 +41,7 @@ export function durationMs(text: string, bareMs = Number.NaN): number {
   }, 0)
 }
 
-/** For the flags of commands: in whole ms, and a number alone is in seconds. */
+/** Parses the duration in a command's flag into whole milliseconds. A bare number means seconds. */
 export function parseDuration(text: string): number | undefined {
   const ms = Math.round(durationMs(text, UNIT_MS.s))
   return Number.isFinite(ms) ? ms : undefined

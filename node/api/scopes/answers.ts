@@ -11,7 +11,10 @@ export const those =
 
 const vmIds = (request: Request): Set<unknown> => new Set(vmsOf(request).map(({ id }) => id))
 
-/** Problems name VMs of all projects and sites. An empty list of them would say that all is well. */
+/**
+ * Reduces `status` to the operator's VMs. The lists of problems name VMs of all projects and sites, so they are
+ * removed. An empty list would wrongly say that all is well.
+ */
 export function status(request: Request, whole: Answer<'status'>): object {
   const {
     loopFailures: _loops,
@@ -48,7 +51,7 @@ export function history(request: Request, whole: Answer<'history'>): Answer<'his
 
 export function images(request: Request, all: Answer<'image.list'>): Answer<'image.list'> {
   const own = new Set(vmsOf(request).map(({ name, site }) => `${site}/${name}`))
-  // A fleet can name any image by its id.
+  // Images of other projects are hidden, because a fleet can use any image whose id is known.
   const shown = all.filter(({ project }) => project === undefined || hasProject(request, { project }))
   return shown.map((image) =>
     covers(request.rights, { site: image.site })

@@ -1,6 +1,6 @@
 /**
- * Holds a request to the rights of its asker, by its rule in table.ts: an operator at another machine, at the peer to which it is connected,
- * and a peer of a limited site, at each peer that it asks.
+ * Checks a request against its sender's rights, by the request's rule in table.ts. A remote operator is checked by the
+ * peer to which it is connected. A peer of a limited site is checked by each peer that it asks.
  *
  *   a relation ─▶ or else: role ─▶ checks ─▶ signature ─▶ handler ─▶ the part of the answer that is in its scope
  *
@@ -26,14 +26,17 @@ export type Asking = {
   readonly method: Method
   readonly params: unknown
   readonly done: Done<unknown>
-  /** Has the handler answer. */
+  /** Passes the request to its handler. */
   readonly send: (params: unknown, done: Done<unknown>) => void
 }
 
-/** `params`: for the handler. `shown`: what the asker may see of its answer. */
+/** An authorised request. `params` go to the handler, and `shown` filters the answer to what the sender may see. */
 export type Admitted = { readonly params: unknown; readonly shown: (answer: unknown) => unknown }
 
-/** New rights are a new object, and start without jobs. */
+/**
+ * The ids of the jobs that were started under each `Rights` object. Changed rights are a new object, and so start with
+ * no jobs.
+ */
 const jobsStarted = new WeakMap<Rights, Set<string>>()
 
 export function askWith(context: Context, rights: Rights, { done, method, params, send }: Asking): void {
@@ -44,7 +47,7 @@ export function askWith(context: Context, rights: Rights, { done, method, params
   context.bugs.runner(method).run(answer(), done)
 }
 
-/** For a peer of another site, if that is limited or this host names signers. */
+/** Authorises a request from a peer of another site. It is used if that site is limited, or if this host names signers. */
 export function* admitPeer(
   context: Context,
   border: Pick<Border, 'isClosed' | 'refusesUnsigned'>,
@@ -73,7 +76,7 @@ export function* admitPeer(
   return admitted
 }
 
-/** What a host that names signers demands of a request of another site. */
+/** Returns the signature that a host with signers requires for a request from another site. */
 export function demandOf(context: Context, from: PeerId, method: RequestName, params: unknown): Demand {
   const { signed } = ruleOf(method) ?? {}
   if (signed !== undefined) return signed(context, params as never, from)

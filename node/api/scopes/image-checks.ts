@@ -9,7 +9,11 @@ import { allProjects, type Check, demandProject, deny, thisSite, type Request } 
 
 type Named = { name: string }
 
-/** @param site Where it is used. That site's catalog goes first there, and this one's here. */
+/**
+ * Refuses an image that belongs to another project.
+ * @param site The site where the image will be used. Each site resolves a name in its own catalog first, so the name is
+ * checked both there and here.
+ */
 function* check(request: Request, typed: string, site?: string): Routine {
   if (request.rights.project === undefined) return
   for (const name of site === undefined || typed.includes('/') ? [typed] : [typed, `${site}/${typed}`]) {
@@ -27,7 +31,10 @@ export function* ofVolume(request: Request<Params<'volume.create'>>): Routine {
 
 type Placed = { spec: NewSpec; site?: string | undefined }
 
-/** @param before The images that it has may stay. */
+/**
+ * Checks the images of a spec's disks.
+ * @param before The VM's previous spec, whose images may stay without a check.
+ */
 export function* ofSpec(request: Request<Placed>, before?: NewSpec): Routine {
   const { site, spec } = request.params
   for (const { image } of spec.disks)
@@ -38,7 +45,10 @@ export function* ofSpec(request: Request<Placed>, before?: NewSpec): Routine {
 const known = ({ context, params }: Request<Named>) =>
   imagesNamed(context.agreement.site.state.images, params.name)[0]
 
-/** An operator replaces only the disk of an earlier import into its project. */
+/**
+ * Checks an import. With `replace`, an operator may overwrite only an image that was imported into the operator's
+ * project.
+ */
 export const imported: Check<Params<'image.import'>> = (request) => {
   const [{ project, replace }, earlier] = [request.params, known(request)]
   if (project !== undefined) demandProject(request, { project })
@@ -53,7 +63,10 @@ export const removed: Check<Named> = (request) => {
   else demandProject(request, found)
 }
 
-/** A trusted site shares its catalog. */
+/**
+ * Checks access to this site's image catalog. A trusted site shares its catalog, and a limited site requires a role at
+ * the site.
+ */
 export const catalog: Check = (request) => {
   const { agreement, config } = request.context
   return isLimited(agreement.mesh.state, config.identity.site) ? thisSite(request) : undefined

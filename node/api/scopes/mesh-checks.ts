@@ -1,4 +1,4 @@
-/** Checks of requests that name what the mesh's log has: a site, a peer, a network, a fleet, an operator or a token. */
+/** Checks of requests that name an object in the mesh's log: a site, a peer, a network, a fleet, an operator or a token. */
 import { must } from '../../../protocols/outcome.ts'
 import { revisionOf } from '../../features/fleets/rollback.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -24,7 +24,7 @@ type Named = { name: string }
 
 export const wholeMesh = (request: Request): void => demand(request, {})
 
-/** For what spans sites. */
+/** Refuses a role that is limited to one site. It guards requests that span sites. */
 export function allSites(request: Request): void {
   if (request.rights.site !== undefined) deny(request, 'it concerns all sites')
 }
@@ -63,16 +63,22 @@ export function* fleet(request: Request<Named>): Routine {
   demandProject(request, found)
 }
 
-/** The mesh's log refuses a revision for a fleet of another project. */
+/**
+ * Checks the project of the named fleet if this peer knows the fleet. That suffices, because the mesh's log refuses a
+ * revision for another project's fleet.
+ */
 export const fleetIfAny: Check<Named> = (request) => {
   const found = fleetNamed(request.context.agreement.mesh.state, request.params.name)
   if (found !== undefined) demandProject(request, found)
 }
 
-/** The command repeats its request while the images travel, and a table may have thousands of rows. */
+/**
+ * Caches the last revision file that passed the check under each `Rights` object. The command repeats its request while
+ * images are transferred, and a fleet's table may have thousands of rows.
+ */
 const lastPassed = new WeakMap<Request['rights'], string>()
 
-/** Each site's VM has to be one that the operator could create. */
+/** Checks a fleet revision: the operator must be allowed to create the VM that it describes for each site. */
 export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
   const { context, rights } = request
   const { file } = request.params
@@ -82,7 +88,10 @@ export function* revision(request: Request<Params<'fleet.publish'>>): Routine {
   lastPassed.set(rights, file.image)
 }
 
-/** As `revision`, for the one that is published again. `ifBase` keeps the handler from choosing another. */
+/**
+ * Checks the revision that a rollback would publish again, as `revision` does. Setting `ifBase` keeps the handler from
+ * choosing a different revision.
+ */
 export function* rollback(request: Request<Params<'fleet.rollback'>>): Routine {
   const { context, params } = request
   const { base, restores } = yield* askHere(context, 'fleet.rollback', { ...params, dryRun: true })

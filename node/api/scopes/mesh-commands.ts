@@ -1,4 +1,7 @@
-/** Which commands of the mesh's log a peer of a limited site may propose. One without a row is for trusted sites. */
+/**
+ * Decides which commands of the mesh's log a peer of a limited site may propose. A command without a row in the table
+ * is for trusted sites.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
@@ -7,7 +10,10 @@ import type { Rights } from '../../state/rights.ts'
 import { hasRole, isOnNetwork, isTrusted } from '../../state/site-rights.ts'
 import { guardedSite } from '../signers/mesh-commands.ts'
 
-/** A role at a site, by its id; without one in the whole mesh. `network`: it must be on that too. Undefined: nothing. */
+/**
+ * The role that a command requires at the site with id `at`, or in the whole mesh if `at` is undefined. With `network`,
+ * the proposer's site must also be on that network. An undefined `Need` requires nothing.
+ */
 type Need =
   | { readonly role: Rights['role']; readonly at: string | undefined; readonly network?: string }
   | undefined
@@ -22,14 +28,17 @@ const adminOf = (mesh: MeshState, site: string | undefined): Need => ({
   role: 'admin',
   at: siteNamed(mesh, site ?? '')?.id,
 })
-/** The command's own row lets a peer speak only of itself, its site or its VMs. */
+/** Requires no role, because the command's own rule already restricts a peer to itself, its site or its VMs. */
 const own: Row<unknown> = () => undefined
 const ofPeer: Row<{ peer: PeerId }> = ({ peers, removed }, { peer }) =>
   operator((peers[peer] ?? removed?.[peer])?.site)
 const ofSite: Row<{ site: string }> = (_, { site }) => operator(site)
 const ofEntry: Row<{ host: PeerId; network: string }> = ({ peers }, { host, network }) =>
   operator(peers[host]?.site, network)
-/** It takes a VM from the site that the rule for signers names, if from any. */
+/**
+ * The rule for commands that may take a VM away from a site. It requires the operator role at that site, which is the
+ * site whose signers guard the command.
+ */
 const taking: Row<MeshCommand> = (mesh, command, { wallMs }) => {
   const from = guardedSite(mesh, command, wallMs)
   return from === undefined ? undefined : operator(from)
@@ -39,10 +48,10 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   'peer-update': own,
   'peer-sleep': own,
   presented: own,
-  // Both use a token, whose rights were checked.
+  // `admit` and `operator-admit` use a token, whose rights were checked when it was created.
   admit: own,
   'operator-admit': own,
-  // The destination decides whether it takes the VM.
+  // The commands of a move need no role, because the destination decides whether it takes the VM.
   'move-intend': own,
   'move-take': own,
   'move-cancel': own,
@@ -69,7 +78,8 @@ export const OF_LIMITED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand
   'operator-set': (mesh, { operator: id, rights }) =>
     adminOf(mesh, rights?.site === mesh.operators?.[id]?.rights?.site ? rights?.site : undefined),
   'blocks-grant': (_, { network, site }) => operator(site, network),
-  // All sites report after a recovery.
+  // All sites report their address blocks after a recovery, so an empty report is accepted from a site that is not on
+  // the network.
   'blocks-report': (_, { blocks, network, site }) => operator(site, blocks.length > 0 ? network : undefined),
   'address-return': (_, { held, site }) => operator(site, held.network),
   'way-open': ofEntry,

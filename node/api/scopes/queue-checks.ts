@@ -1,4 +1,7 @@
-/** Checks of commands that wait for a site. That site refuses one whose VM is not in the project that the command names. */
+/**
+ * Checks the commands that are queued for a site. When the site runs such a command, it refuses a VM that is not in the
+ * project that the command names.
+ */
 import { must } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { commandOf } from '../../features/queue/orders.ts'
@@ -32,7 +35,8 @@ export function* queued(request: Request<Params<'queue.add'>>): Routine {
   if (method === 'vm.create') checkSpec(request, params.spec, site)
   if (method === 'vm.create') yield* ofSpec({ ...request, params: { spec: params.spec, site } })
   if (method !== 'vm.set') return
-  // A VM whose creation waits too has no spec to see, so all of the change counts as new.
+  // If the VM's creation is itself still queued, there is no spec to compare with, so the whole change is checked as
+  // new.
   const before = detail?.spec ?? vmSpec.parse({ name: vm, project, disks: [{ sizeMiB: 1 }] })
   const { health: _, ...changes } = params.changes
   const spec = must(changeSpec(before, detail ? params.changes : changes))

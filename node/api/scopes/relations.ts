@@ -30,14 +30,14 @@ export const expected: Relation<Params<'move.reserve'>> = (context, { m, vm }) =
 export const invitedCheck: Relation<Params<'guest.check'>> = (context, { checks, name }) =>
   invitationOf(context, name)?.checks === digestOf(checks)
 
-/** The source of a move with checks takes its VM back. */
+/** Lets the source of a move with health checks move its VM back. */
 export const wayBack: Relation<Params<'vm.move'>> = (context, { checks, name, to }, from) => {
   const isChecked = invitationOf(context, name)?.checks !== undefined
   const isSource = context.agreement.mesh.state.moves[name]?.source === from
   return isChecked && isSource && checks === undefined && meansPeer(context, to, from)
 }
 
-/** A snapshot has followed its VM. */
+/** Lets the VM's new home delete a snapshot here after the snapshot has followed the VM there. */
 export const followed: Relation<Params<'point.delete'>> = (context, { name, takenUnder }, from) =>
   takenUnder !== undefined && isAtHome(context, name, from)
 
@@ -52,7 +52,10 @@ export const formerHost: Relation<Params<'point.follow'>> = (
 
 export const writer: Relation<{ name: string }> = (context, { name }, from) => isWriterOf(context, name, from)
 
-/** Signers guard the points of their own site's VMs. */
+/**
+ * Decides whether a peer may read a recovery point. The rule is stricter for this site's own VMs, whose points are
+ * guarded by its signers.
+ */
 export const reader: Relation<Params<'point.read'>> = (context, { id, name }, from) => {
   const isOwn = homeOf(context.agreement.mesh.state, name).site === context.config.identity.site
   return isOffered(context, from, id) || (isOwn ? isRelated : mayReadVm)(context, from, name)
@@ -69,7 +72,10 @@ export const readVm: Check<{ name: string }> = (request) => {
     deny(request, 'it concerns a VM of others')
 }
 
-/** A limited site may use the storage of a trusted one, and that of another limited one with a role there. */
+/**
+ * Checks that a limited site may store data of its VMs here. It may use any trusted site's storage, but needs a role at
+ * another limited site.
+ */
 export const mayStore: Check<{ vm: VmId; host: PeerId } | { name: string }> = (request) => {
   const { context, from = '', params, rights } = request
   const { site, siteName } = context.config.identity
@@ -79,7 +85,10 @@ export const mayStore: Check<{ vm: VmId; host: PeerId } | { name: string }> = (r
     deny(request, 'it concerns the storage of others')
 }
 
-/** For a secret that is asked too often for the journal to name each request. */
+/**
+ * Refuses viewers. It guards requests that return a secret but are too frequent to be journaled, and so would count as
+ * open to viewers.
+ */
 export const notViewer: Check = (request) => {
   if (request.rights.role === 'viewer') deny(request, 'its answer is a secret')
 }

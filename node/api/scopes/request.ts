@@ -13,7 +13,10 @@ export type Request<P = unknown> = {
   readonly method: RequestName
   /** The asking peer of a limited site; undefined for an operator. */
   readonly from: PeerId | undefined
-  /** A check puts the id of what it has looked at in place of its name, so that the handler cannot find something else. */
+  /**
+   * The request's parameters. A check replaces a name with the id of the object that it has checked, so that the
+   * handler cannot resolve the name differently.
+   */
   readonly params: P
   /** Ids of the jobs that this operator has started through this peer. */
   readonly started: ReadonlySet<string>
@@ -29,23 +32,26 @@ export const deny = (
 ): never =>
   refuse({ code: 'NOT_ALLOWED', what: method, rights: describeRights(rights), why, ...(next && { next }) })
 
-/** @throws GodwitError NOT_ALLOWED */
+/**
+ * Requires that the request's rights cover `scope`.
+ * @throws GodwitError NOT_ALLOWED
+ */
 export function demand(request: Request, scope: Scope, next?: string): void {
   if (!covers(request.rights, scope)) deny(request, `it concerns ${describeScope(scope)}`, next)
 }
 
-/** Of a VM, a spec or a network. */
+/** Returns the project of a VM, a spec or a network. */
 export const ownerOf = ({ project = DEFAULT_PROJECT }: Scope): string => project
 
 export const hasVm = ({ rights }: Request, vm: Scope): boolean =>
   covers(rights, { project: ownerOf(vm), site: vm.site })
-/** Whatever its site. */
+/** Returns whether the rights cover the object's project, regardless of its site. */
 export const hasProject = ({ rights }: Request, of: Scope): boolean =>
   covers(rights, { ...rights, project: ownerOf(of) })
-/** Whatever its project. */
+/** Returns whether the rights cover the object's site, regardless of its project. */
 export const hasSite = ({ rights }: Request, { site }: Scope): boolean => covers(rights, { ...rights, site })
 
-/** Refuses options that reach beyond any scope. */
+/** Makes a check that refuses the given options, which need a role in the whole mesh. */
 export const without =
   <Key extends string>(...keys: Key[]): Check<{ [K in Key]?: unknown }> =>
   (request) => {
@@ -53,7 +59,7 @@ export const without =
       if (request.params[key]) deny(request, `with ${key} it needs a role in the whole mesh`)
   }
 
-/** For what the projects of a site share. */
+/** Refuses a role that is limited to one project. It guards what all projects of a site share. */
 export function allProjects(request: Request): void {
   if (request.rights.project !== undefined) deny(request, 'it concerns all projects')
 }

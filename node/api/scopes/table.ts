@@ -1,12 +1,13 @@
 /**
- * Who may ask what. Each operation, and each question that other sites can send, is in exactly one rule (test/node/api/scopes.test.ts):
+ * The table of permissions for requests. Each operation, and each question that other sites can send, is in exactly one
+ * rule (test/node/api/scopes.test.ts):
  *
  *   checks, shows   for an operator whose role holds only in a project or at a site, and for a limited site (gate.ts)
  *   free            a relation by which another site needs neither a role nor a signature (relations.ts)
  *   signed          what a signature must cover at a site that names signers. Without it: nothing for what viewers may ask, the same
  *                   request for any other operation, and a question is refused
  *
- * The tables of docs/reference/permissions.md are printed from this.
+ * The tables of docs/reference/permissions.md are printed from this table.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Routine } from '../../base/routine.ts'
@@ -44,7 +45,7 @@ type OfPeers<P> = {
 }
 
 type Rule = OfPeers<never> & {
-  /** For the docs. */
+  /** The scope that the rule requires, as the reference manual prints it. */
   readonly about: string
   readonly methods: readonly RequestName[]
   readonly isForAdmins?: true
@@ -82,7 +83,10 @@ const ofData = rules("the VM's site, or a relation to the VM")
 const storing = rules("the VM's site, at a trusted one; else the site that is asked")
 const trusted = rules('the whole mesh')
 
-/** The disks of VMs are images too, which have ids and no names. */
+/**
+ * Refuses an image that is given by id. The disks of VMs are images too, with ids and no names, so an id could reach
+ * any VM's disk.
+ */
 const namedImage: Check<{ name: string }> = (request) => {
   if (IMAGE_ID.test(request.params.name.split('/').at(-1) ?? ''))
     deny(request, 'an id may be a disk of any VM', 'give the name of the image')
@@ -95,14 +99,14 @@ const ownUsage: Check<Params<'usage'>> = (request) => {
   demand(request, params)
 }
 
-/** `vm create --replica` reads the rule. */
+/** Checks `site.protect`. Any project may read the site's protection rule, because `vm create --replica` does so. */
 const siteRule: Check<Params<'site.protect'>> = (request) => {
   const { changes } = request.params
   if (Object.hasOwn(changes ?? {}, 'backups')) mesh.wholeMesh(request)
   else if (!isDeepStrictEqual(changes, {})) mesh.allProjects(request)
 }
 
-/** It takes VMs by their names, of whichever project. */
+/** Requires a role in all projects for the order `adopt`, because it takes over VMs by name, whatever their project. */
 const adoption: Check<Params<'fleet.order'>> = (request) => {
   if (request.params.order === 'adopt') mesh.allProjects(request)
 }
@@ -119,9 +123,9 @@ function* volume(request: Request<Params<'volume.show'>>): Routine {
 }
 
 export const RULES: readonly Rule[] = [
-  // `guest.connect` needs a ticket, and the request for that is checked.
+  // `guest.connect` needs no check of its own, because it requires a ticket, and the request for the ticket is checked.
   anyone(['operator.places', 'host.abilities', 'guest.connect'], []),
-  // The signed request follows, and is checked.
+  // Presenting a signature needs no check, because the signed request follows and is checked itself.
   anyone(['signature.present'], [], UNSIGNED),
   anyone(['signer.list'], [], cut.those(hasSite)),
   anyone(['status'], [], cut.status),
@@ -212,7 +216,7 @@ export const RULES: readonly Rule[] = [
   atAllSites(['fleet.revision', 'fleet.steer', 'fleet.delete'], [mesh.allSites, mesh.fleet]),
 
   atSite(['peer.show'], [mesh.peer]),
-  // A new VM may need a host that is asleep.
+  // An operator of any project may wake a host, because a new VM may need a host that is asleep.
   atSite(['peer.wake'], [without('step'), mesh.peer]),
   atSite(['image.import'], [mesh.thisSite, image.imported]),
   atSite(['image.pull'], [namedImage, mesh.thisSite, image.named]),
@@ -238,10 +242,10 @@ export const RULES: readonly Rule[] = [
   wholeMesh(['problems', 'links', 'round-trips', 'audit.list', 'audit.verify'], [mesh.wholeMesh]),
   wholeMesh(['peer.bundle'], [mesh.wholeMesh]),
   wholeMesh(['raft.list', 'raft.health', 'raft.cuts', 'raft.transfer', 'site.witnesses'], [mesh.wholeMesh]),
-  // No quota refuses these.
+  // Failovers and recoveries need a role in the whole mesh, because quotas do not restrict them.
   wholeMesh(['vm.failover.plan', 'vm.failover', 'site.recover.plan'], [mesh.wholeMesh]),
   wholeMesh(['site.recover'], [mesh.wholeMesh], { signed: SIGNED['site.recover'] }),
-  // A host keeps data of VMs of any site and project.
+  // These requests need a role in the whole mesh, because a host stores data of VMs of any site and project.
   wholeMesh(['replica.list', 'replica.delete', 'image.kept', 'image.kept.delete', 'df'], [mesh.wholeMesh]),
   wholeMesh(['image.export', 'image.publish', 'image.unpublish', 'image.prune'], [mesh.wholeMesh]),
   wholeMesh(['image.pin'], [mesh.wholeMesh], { signed: SIGNED['image.pin'] }),
@@ -256,14 +260,15 @@ export const RULES: readonly Rule[] = [
   admins(['operator.set', 'operator.remove'], [mesh.operator]),
   admins(['token.revoke'], [mesh.token]),
 
-  // A peer has all rights, and a viewer's token reads all sites.
+  // These tokens are for admins of the mesh, because a joined peer has all rights, and a viewer's token reads all
+  // sites.
   meshAdmins(['token.create', 'token.create-spare', 'token.create-viewer'], [mesh.wholeMesh]),
   meshAdmins(['project.create', 'project.set', 'project.delete'], [mesh.wholeMesh]),
   meshAdmins(['peer.remove', 'site.remove', 'site.limit', 'site.grant'], [mesh.wholeMesh]),
   meshAdmins(['raft.snapshot.save', 'raft.confirm'], [mesh.wholeMesh]),
   meshAdmins(['site.witness'], [mesh.wholeMesh], { signed: SIGNED['site.witness'] }),
 
-  // Questions between peers.
+  // The remaining rules are for requests that peers send to each other.
   everyPeer(['raft.read', 'raft.electable', 'raft.kept', 'digests.read', 'digests.fresh'], []),
   everyPeer(['vm.find', 'vm.page'], []),
   trying(
@@ -291,7 +296,7 @@ export const RULES: readonly Rule[] = [
   ofData(['point.prove'], [mesh.thisSite, relation.notViewer], { free: relation.offered, ...UNSIGNED }),
   ofData(['point.follow'], [mesh.thisSite], { free: relation.formerHost }),
   ofData(['backup.capture'], [relation.readVm], { free: relation.writer }),
-  // It is sent only by the VM's home.
+  // `kept.delete` is sent only by the VM's home site.
   ofData(['kept.delete'], [], { signed: SIGNED['kept.delete'] }),
   ofData(['move.permit'], [mesh.thisSite], { free: relation.invited, signed: SIGNED['move.permit'] }),
   ofData(['move.reserve'], [mesh.thisSite], { free: relation.expected }),
@@ -312,7 +317,7 @@ export const RULES: readonly Rule[] = [
     [mesh.wholeMesh],
     UNSIGNED,
   ),
-  // A job asks these, which cannot sign.
+  // Jobs send these requests and cannot sign, so a site that names signers refuses them.
   trusted(['plan.store', 'backup.revive', 'spare.recover'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['failover.run'], [mesh.wholeMesh], { signed: SIGNED['failover.run'] }),

@@ -40,8 +40,8 @@ export const vmsOf = (request: Request): VmView[] =>
   showVms(request.context).filter((each) => hasVm(request, each))
 
 /**
- * Refuses a VM outside the scope, and returns the failure if the VM cannot be shown. A name means a VM of the scope first. Its site is
- * asked, because a digest may be minutes old.
+ * Refuses a VM outside the scope, and returns the failure if the VM cannot be shown. A name is resolved among the VMs
+ * in scope first. The VM's own site is asked, because a digest may be minutes old.
  */
 function* lookUpVm(request: Request<Named>): Routine<Outcome<Answer<'vm.show'>>> {
   const { context, params } = request
@@ -83,7 +83,8 @@ function* checkChange(
   checkSpec(request, changed, shown.site, { ...spec, protect })
   const isDropped = (rule: object): boolean =>
     !changed.protect?.backups?.some((each) => isDeepStrictEqual(each, rule))
-  // A VM without a rule of its own keeps that of its site.
+  // Backup rules may not be dropped. A VM without a protection rule of its own keeps its site's rule, and so drops
+  // nothing.
   if ((changed.protect ?? spec.protect) !== undefined && protect?.backups?.some(isDropped))
     deny(request, 'a rule for backups stays with the VM')
   yield* ofSpec({ ...request, params: { spec: changed, site: shown.site } }, spec)
@@ -92,7 +93,10 @@ function* checkChange(
 export const newHere: Check<Params<'vm.create-here'>> = (request) =>
   checkSpec(request, request.params.spec, request.context.config.identity.siteName)
 
-/** A peer that carries out a plan assigns the job of each step. */
+/**
+ * Refuses the option `assigned` from operators. Peers may use it, because a peer that carries out a plan assigns the
+ * job of each step.
+ */
 export const unassigned: Check<Params<'vm.move'>> = (request) =>
   request.from === undefined ? without('assigned')(request) : undefined
 
@@ -106,7 +110,10 @@ export const newVm: Check<Pick<Params<'vm.create'>, 'host' | 'site' | 'spec'>> =
   )
 }
 
-/** @param before What it has may stay: an operator with wider rights gave it. */
+/**
+ * Refuses a spec that reaches outside the request's scope.
+ * @param before The VM's previous spec. Its settings may stay, because an operator with wider rights made them.
+ */
 export function checkSpec(request: Request, spec: NewSpec, site: string | undefined, before?: NewSpec): void {
   const { context, rights } = request
   const flags = [
@@ -134,7 +141,7 @@ export function checkSpec(request: Request, spec: NewSpec, site: string | undefi
     deny(request, 'placement.otherSites lets the VM leave the site')
 }
 
-/** `auto` may choose another site. */
+/** Refuses a destination outside the operator's site. That includes `auto`, which may choose another site. */
 export function checkTarget(request: Request, to: string | undefined): void {
   const { context, rights } = request
   if (rights.site === undefined || to === undefined) return
@@ -150,7 +157,10 @@ function* chosenPoint({ context, params }: Request<Named>, choice: Choice): Rout
   return yield* readPoint(context, yield* findPoint(context, params.name, choice))
 }
 
-/** A VM that was deleted, or whose site is silent, belongs where its newest point says. Any other VM is returned. */
+/**
+ * Checks access to a VM's recovery points, and returns the VM if it can be shown. For a VM that was deleted or whose
+ * site does not answer, the project comes from its newest point.
+ */
 export function* points(request: Request<Named>): Routine<Answer<'vm.show'> | undefined> {
   const shown = yield* lookUpVm(request)
   if (shown.ok) return shown.value
@@ -161,21 +171,24 @@ export function* points(request: Request<Named>): Routine<Answer<'vm.show'> | un
   return undefined
 }
 
-/** A point from the VM's time in another project stays closed. */
+/** Checks access to one recovery point. A point that was taken while the VM was in another project is refused. */
 export function* point(request: Request<Named & Pick<Params<'point.show'>, 'atMs' | 'point'>>): Routine {
   yield* points(request)
   const chosen = yield* chosenPoint(request, request.params)
   demand(request, { ...request.rights, project: projectOf(chosen) })
 }
 
-/** A restored VM gets the NICs that it had at the point. */
+/** Checks a restore, including the NICs in the recovery point, which the restored VM gets. */
 export function* restored(request: Request<Params<'vm.restore'>>): Routine {
   const { spec, vm: shown } = yield* vm(request)
   const { nics, project } = specOf(yield* chosenPoint(request, request.params))
   checkSpec(request, { ...spec, nics, project }, shown.site, spec)
 }
 
-/** The clone is made at the VM's host, or here if that is unreachable. */
+/**
+ * Checks the spec of a clone at the site where it is made: on the VM's host, or on this peer if that host is
+ * unreachable.
+ */
 export function* copied(request: Request<Params<'vm.copy'>>): Routine {
   const { context, params } = request
   const shown = yield* points(request)
@@ -196,7 +209,10 @@ const JOBS_OF_VMS: ReadonlySet<JobView['kind']> = new Set([
   'failover',
 ])
 
-/** A job has only the name of its VM, so one that is older than the VM is another's. */
+/**
+ * Returns the jobs within the request's scope. A job records only its VM's name, so a job that is older than the VM
+ * belongs to an earlier VM of that name.
+ */
 export function jobsIn(request: Request, all: readonly JobView[]): JobView[] {
   const { context, rights, started } = request
   const own = Map.groupBy(vmsOf(request), ({ name }) => name)

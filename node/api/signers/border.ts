@@ -1,11 +1,12 @@
 /**
- * Keeps out of a site that names signers what none of them has signed. The first host that a request reaches decides:
+ * Protects a site that names signers: refuses outside requests that none of the signers has signed. The first host that
+ * a request reaches decides:
  *
  *   request ──▶ refused, with a challenge ──▶ the command signs the challenge and what was typed ──▶ `signature.present`: a pass
  *   the same request ──▶ uses the pass up, if what was typed covers it (requests.ts) ──▶ goes on as one of the site's own
  *
- * So a signature does not travel with its request, and needs neither a log nor a wall clock. A challenge names one host, and ends with
- * its process: that host alone has to remember what was used, and only in memory.
+ * So a signature does not travel with its request, and needs neither a log nor a wall clock. A challenge names one
+ * host, and ends with its process: that host alone has to remember what was used, and only in memory.
  */
 import { createHmac } from 'node:crypto'
 import { parseJson } from '../../../protocols/ask/answers.ts'
@@ -25,19 +26,22 @@ import type { Covers, Typed } from './requests.ts'
 import type { Context } from '../../features/context.ts'
 
 type Asked = Pick<Challenge, 'site' | 'asker' | 'question'>
-/** `typed` is gone once it is used. */
+/** A verified signature that admits one request. `typed` is the signed command, and is deleted when the pass is used. */
 type Pass = Asked & { readonly expiresMs: number; readonly signer: string; typed?: Typed }
 type Why = (Failure & { code: 'SIGNATURE_NEEDED' })['why']
 
-/** Hosts that this one does not know send several messages a second. */
+/**
+ * The least interval between requests for the site's list of hosts. Each message of an unknown host triggers a request,
+ * and such a host sends several a second.
+ */
 const ASK_HOSTS_MS = 5_000
 
 export class Border {
   readonly #context: () => Context
-  /** By nonce. */
+  /** The passes that have been issued, by the nonce of their signature. */
   readonly #passes = new Map<string, Pass>()
   #secret: Uint8Array | undefined
-  /** The site's hosts, by each host that was asked for them. */
+  /** For each host that was asked, the list of the site's hosts that it reported. */
   readonly #vouched = new Map<PeerId, readonly PeerId[]>()
   #askedMs = -Infinity
 
@@ -50,8 +54,8 @@ export class Border {
   }
 
   /**
-   * Whether this site has not accepted a peer as its own, whatever the mesh's log says: other sites write that log. A host that does not
-   * have its site's log yet can only believe the mesh's.
+   * Returns true if this site has not accepted the peer as one of its own. The mesh's log does not count, because other
+   * sites write to it. Only a host that does not have its site's log yet must trust the mesh's log.
    */
   disowns(peer: PeerId): boolean {
     if (!this.isClosed) return false
@@ -66,15 +70,18 @@ export class Border {
     return true
   }
 
-  /** For a peer that is not of this site. */
+  /** Returns a failure if a request from a peer of another site lacks the required signature. */
   refusesUnsigned(asker: PeerId, question: string, demand: Covers | 'inside'): Failure | undefined {
     return this.#use({ site: this.#context().config.identity.site, asker, question }, demand)
   }
 
-  /** Any peer can admit an operator at another machine, so each of them is outside. `params` are unchecked. */
+  /**
+   * Returns a failure if a remote operator's request lacks the required signature. Any peer can admit an operator, so
+   * all remote operators count as outsiders. `params` have not been validated yet.
+   */
   refusesOperator(asker: PeerId, question: string, params: unknown): Failure | undefined {
     if (!this.isClosed || !isMethod(question)) return undefined
-    // The request for its ticket was signed.
+    // `guest.connect` needs no signature, because the request for its ticket was signed.
     if (question === 'guest.connect' || question === 'signature.present') return undefined
     if (mayAsk('viewer', question) && question !== 'vm.forecast') return undefined
     const asked = checked(question, params)
@@ -82,7 +89,10 @@ export class Border {
     return asked && this.#use({ site, asker, question }, (typed) => digestOf(typed) === digestOf(asked))
   }
 
-  /** By the rights of the asker's site; then on behalf of any site, by the keys that it has published. */
+  /**
+   * Returns a failure if a peer may not propose a command of the mesh's log. It checks the rights of the peer's site
+   * first. Then it checks for a signature on behalf of the affected site, with the keys that the site has published.
+   */
   refusesCommand(asker: PeerId, command: MeshCommand): Failure | undefined {
     const context = this.#context()
     const { state } = context.agreement.mesh
@@ -94,7 +104,10 @@ export class Border {
     return namesSigners(state, site) && this.#keysFor(asked).length > 0 ? this.#use(asked, demand) : undefined
   }
 
-  /** Makes a pass of a signature. @throws GodwitError FRAME_INVALID */
+  /**
+   * Verifies a signature, and stores a pass that admits the signed request once.
+   * @throws GodwitError FRAME_INVALID
+   */
   present({ order, signature }: Params<'signature.present'>): Failure | undefined {
     const { config, ports } = this.#context()
     const { asker, expiresMs, method, nonce, question, site } = order
@@ -108,7 +121,8 @@ export class Border {
     if (why !== undefined) return this.#refusal(order, why)
     const typed = checked(method, parseJson(order.params, 'order.params', REQUEST_KEYS_MAX))
     if (typed === undefined) return this.#refusal(order, 'altered')
-    // For each site, because any peer can sign for its own.
+    // The limit on passes applies to each site separately, because any peer can sign for its own site and so could
+    // exhaust a shared limit.
     if ([...this.#passes.values()].filter((pass) => pass.site === site).length >= SIGNATURES_KEPT_MAX)
       return { code: 'PEER_BUSY', peer: config.identity.peerName, what: 'signatures' }
     const signer = fingerprintOf(signature.slice(0, signature.indexOf(':')))
@@ -124,7 +138,7 @@ export class Border {
       if (site !== asked.site || asker !== asked.asker || question !== asked.question) continue
       if (typed === undefined || expiresMs < clock.nowMs() || !demand(typed)) continue
       delete pass.typed
-      // `vm logs --follow` asks every second.
+      // `vm.logs` is not journaled, because `vm logs --follow` sends it every second.
       if (question !== 'vm.logs')
         events.record('peer-request', { subject: typed.method, text: `${question} signed by ${signer}` })
       return undefined
@@ -158,7 +172,10 @@ export class Border {
     }
   }
 
-  /** A host that joined while this one was off may lead the site by now, and only it would send the entry that accepts it. */
+  /**
+   * Asks the site's known hosts for their lists of hosts. A host that joined while this peer was off may have become
+   * the site's leader, and only that leader would send the log entry that accepts it.
+   */
   #askForHosts(): void {
     const { agreement, ports, rpc } = this.#context()
     if (ports.clock.nowMs() < this.#askedMs + ASK_HOSTS_MS) return
@@ -168,7 +185,7 @@ export class Border {
   }
 }
 
-/** Of requests whose own names an operator does not know. */
+/** The names that messages use for internal requests, which an operator would not recognise. */
 const NAMES: Readonly<Record<string, string>> = {
   'vm.create-here': 'vm create',
   'vm.protect': 'vm set',
@@ -183,7 +200,10 @@ const NAMES: Readonly<Record<string, string>> = {
   admit: 'a join token of another site',
 }
 
-/** With the defaults that a handler gets. */
+/**
+ * Validates a request's parameters and fills in the defaults that its handler would get. Returns undefined for an
+ * invalid request.
+ */
 function checked(sent: string, params: unknown): Typed | undefined {
   const method = operationOf(sent, params)
   const parsed = isMethod(method) ? OPERATIONS[method].params.safeParse(params ?? {}) : undefined

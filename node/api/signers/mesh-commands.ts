@@ -1,6 +1,7 @@
 /**
- * Commands of the mesh's log that act on one site, and what they need if that site names signers and a peer of another proposes them.
- * The proposing peer checks that, and so does the first voter that gets the proposal.
+ * Commands of the mesh's log that act on one site, and the signature that they need if that site names signers and a
+ * peer of another site proposes them. The proposing peer checks that, and so does the first voter that gets the
+ * proposal.
  */
 import { compareHomes } from '../../../protocols/epoch.ts'
 import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
@@ -14,11 +15,14 @@ import type { Context } from '../../features/context.ts'
 
 type Row<Command> = {
   readonly site: (mesh: MeshState, command: Command, wallMs: number) => string | undefined
-  /** Absent: only the site's own hosts may propose it. */
+  /**
+   * Returns whether a signed command authorises this log command. If it is absent, only the site's own hosts may
+   * propose the command.
+   */
   readonly covers?: (context: Context, command: Command, typed: Typed) => boolean
 }
 
-/** test/node/api/signers.test.ts gives the reason for each command that has no row. */
+/** The commands that signers guard. test/node/api/signers.test.ts gives the reason for each command that has no row. */
 export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & { kind: K }> } = {
   'token-create': { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },
   admit: { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },
@@ -72,9 +76,12 @@ export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & 
 }
 
 /**
- * The keys that can remove the hosts of a site, or limit it. A thief names a key on a stolen host, and must neither shield it by that, nor
- * get a key that removes others. So these count too: the keys that the site has lately given up, and those on which the mesh's first
- * site agrees with all others that name any. A limited site needs no consent, unless a trusted site shares its key.
+ * Returns the keys that can remove a site's hosts, or limit the site. A thief can configure a new key on a stolen host.
+ * That must neither protect the host from removal, nor let the thief remove other hosts.
+ *
+ * So two more kinds of keys count: keys that the site has recently dropped, and keys that the mesh's first site shares
+ * with all other sites that name signers. A limited site needs no signature, unless a trusted site shares one of its
+ * keys.
  */
 export function removersOf(mesh: MeshState, site: string, wallMs: number): string[] {
   const formerOf = (id: string): string[] =>
@@ -99,7 +106,7 @@ export const isMeshCommand = (name: string): boolean => Object.hasOwn(MESH.rows,
 
 const rowOf = (command: MeshCommand) => (GUARDED[command.kind] ?? {}) as Partial<Row<MeshCommand>>
 
-/** The site from which a command takes something. */
+/** Returns the site that a command acts on, and whose signers must therefore approve it. */
 export const guardedSite = (mesh: MeshState, command: MeshCommand, wallMs: number): string | undefined =>
   rowOf(command).site?.(mesh, command, wallMs)
 

@@ -9,10 +9,13 @@ import { jobsNamed } from '../../toolkit/jobs/names.ts'
 import { find, findInMesh, findVm, meansPeer } from '../../toolkit/lookup.ts'
 import type { Context } from '../../features/context.ts'
 
-/** What a signer has asked for. */
+/** The command that a signer typed and signed. */
 export type Typed = { [M in Method]: { readonly method: M; readonly params: Params<M> } }[Method]
 export type Covers = (typed: Typed) => boolean
-/** `inside`: no signature will do. Undefined: nothing. */
+/**
+ * The signature that a request needs. `inside` means that only the site's own peers may send the request, whatever is
+ * signed. Undefined means that no signature is needed.
+ */
 export type Demand = Covers | 'inside' | undefined
 
 type Rule<P> = (context: Context, params: P, from: PeerId) => Demand
@@ -25,7 +28,8 @@ export const SIGNED = {
       isHere(context, params.site ?? params.host) &&
       isSame({ ...params, site: undefined, name: params.spec.name }, terms) &&
       images.every(({ image, name }) => !IMAGE_ID.test(name) || name === image) &&
-      // No signature covers that an image of another site is safe to mount.
+      // A container image must be in this site's catalog, because the signature does not prove that another site's
+      // image is safe to mount.
       images.every(
         ({ container, image, name }) =>
           container === undefined ||
@@ -33,9 +37,9 @@ export const SIGNED = {
             (own) => own.name === name || (own.image === image && own.container !== undefined),
           ),
       ),
-  // An older peer on the way may drop `intact`.
+  // `intact` is not compared, because a forwarding peer of an older release may drop it.
   'vm.set': (context, params) => sameRequest(context, 'vm.set', params, 'intact'),
-  // It stores the disks, and tells the destination their ids.
+  // A forecast needs a signature, because it stores the VM's disks as images and tells the destination their ids.
   'vm.forecast': (context, params) => sameRequest(context, 'vm.forecast', params),
   'move.permit'(context, { checks, name, vm }) {
     return ({ method, params }) =>
@@ -44,10 +48,10 @@ export const SIGNED = {
       isHere(context, params.to) &&
       isSame(params.checks, checks)
   },
-  // Every peer is asked, until one has the job.
+  // A cancel is sent to every peer until one has the job, so only a peer that has the job demands a signature.
   'job.cancel': (context, params) =>
     jobsNamed(context, params.name).length === 0 ? undefined : sameRequest(context, 'job.cancel', params),
-  // That of several VMs is asked by a job, which cannot sign.
+  // A snapshot of a group of VMs is requested by a job, which cannot sign, so it is refused from other sites.
   'vm.snapshot': (context, params) =>
     params.group === undefined ? sameRequest(context, 'vm.snapshot', params) : 'inside',
   'vm.files': (context, asked) => (typed) =>
@@ -80,7 +84,7 @@ export const SIGNED = {
     typed.method === 'site.witness' &&
     sameRequest(context, 'site.witness', asked, 'peer')(typed) &&
     (typed.params.peer === asked.peer || meansPeer(context, typed.params.peer ?? '', asked.peer ?? '')),
-  // A drill would run the other site's guest here.
+  // A backup rule with a drill is refused, because the drill would run the other site's guest on this host.
   'backup.tend': ({ agreement: { mesh } }, { name, rule }, from) =>
     rule.drill === undefined && homeOf(mesh.state, name).site === mesh.state.peers[from]?.site
       ? undefined
@@ -91,7 +95,7 @@ export const SIGNED = {
       method === 'image.kept.delete' &&
       meansPeer(context, params.peer ?? '', context.config.identity.peer) &&
       isSame({ ...params, peer: undefined }, { ...terms, name: vm }),
-  // The name of the image is one of the site where it was typed.
+  // Only an image id can be compared, because a name belongs to the catalog of the site where it was typed.
   'image.pin':
     (context, { name, undo }) =>
     ({ method, params }) =>
@@ -105,10 +109,13 @@ export const SIGNED = {
       READERS.has(method) && meansVm(context, (params as { name: string }).name, name),
 } satisfies { readonly [M in RequestName]?: Rule<Params<M>> }
 
-/** Operations that read a point of the VM that they name, before any job. */
+/** The operations that read a recovery point of the named VM before they start a job. */
 const READERS: ReadonlySet<string> = new Set(['point.contents', 'vm.copy', 'vm.failover', 'vm.failover.plan'])
 
-/** The same request, except that its name may have become an id. `apart`: a parameter that the caller compares. */
+/**
+ * Demands a signature of the same request, except that the signed name may have been resolved to an id. The parameter
+ * named by `apart` is left to the caller to compare.
+ */
 export const sameRequest =
   (context: Context, method: Method, asked: { readonly name?: string }, apart = 'name'): Covers =>
   (typed) => {
@@ -124,11 +131,14 @@ export const sameRequest =
 
 const isSame = (one: unknown, other: unknown): boolean => digestOf([one]) === digestOf([other])
 
-/** `told`: its name, if this site has not heard of it. */
+/**
+ * Returns whether the typed name refers to the VM with this id. `told` is the VM's name from the request, which is used
+ * if this site does not know the VM.
+ */
 function meansVm(context: Context, typed: string, id: VmId, told?: string): boolean {
   const { agreement, config, points } = context
   if (!VM_ID.test(id)) return false
-  // The name of one VM can also be a part of another's id.
+  // The name is resolved among all VMs, because one VM's name can also be a part of another VM's id.
   if (agreement.site.state.vms[id] !== undefined) {
     const found = findVm(context, typed)
     return found.ok && found.value.id === id
@@ -144,7 +154,10 @@ const meansJob = (context: Context, typed: string, id: string): boolean =>
     .map((job) => job.id)
     .join() === id
 
-/** A command that names no point leaves the choice to its peer. */
+/**
+ * Returns whether the typed text refers to the recovery point. A command that names no point matches any point, because
+ * its peer chooses.
+ */
 function meansPoint({ points }: Context, typed: string | undefined, vm: VmId, id = ''): boolean {
   const name = points.holdings.of(vm).find(({ point }) => point.id === id)?.point.snapshot ?? ''
   return (

@@ -21,7 +21,10 @@ export class Limiting {
     this.#shape = shape
   }
 
-  /** Called every few seconds, and when peers join or move. `site`: the name of this peer's site. */
+  /**
+   * Applies the limits that hold at `nowMs`. It is called every few seconds, and when peers join or move. `site` is the
+   * name of this peer's site.
+   */
   look(nowMs: number, site: string, others: ReadonlyMap<PeerId, Place>): void {
     const { rules, wallTime } = this.#limits
     if (rules.length === 0) return

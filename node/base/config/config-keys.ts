@@ -1,21 +1,24 @@
 /**
- * The configuration keys, one row each. Flags, help, `config show` and docs/reference/config.md are made from it; config-schema.ts says
- * which values are valid. Imports no package, because every command loads this file.
+ * The configuration keys, one row each. Flags, help, `config show` and docs/reference/config.md are generated from this
+ * table; config-schema.ts says which values are valid. This file imports no package, because every command loads it.
  */
 import { join } from 'node:path'
 
 type Row = {
-  /** In the file; a dot separates levels. */
+  /** The key's name in the configuration file. A dot separates levels of nesting. */
   readonly key: string
-  /** A fleet of hosts may set it. The other keys name signers, programs, files or rights. */
+  /** Whether a fleet of hosts may set the key. It may not set keys that name signers, programs, files or rights. */
   readonly byFleet?: boolean
-  /** Only if it does not follow from the key: `http.certFile` has GODWIT_HTTP_CERT_FILE. */
+  /** The environment variable, if it is not derived from the key. By default `http.certFile` has GODWIT_HTTP_CERT_FILE. */
   readonly env?: string
-  /** Without its dashes; only if it does not follow from the key: `http.certFile` has --http-cert-file. */
+  /**
+   * The flag without its leading dashes, if it is not derived from the key. By default `http.certFile` has
+   * --http-cert-file.
+   */
   readonly flag?: string
   /** How the text of a flag or variable is read; commas separate lists. */
   readonly kind: 'text' | 'path' | 'list' | 'number' | 'boolean' | 'labels' | 'limits'
-  /** Of a boolean: what the peer does when it is true. */
+  /** The help text. For a boolean key, it says what the peer does when the value is true. */
   readonly summary: string
   /** The default value, in words. */
   readonly otherwise: string
@@ -593,7 +596,7 @@ const ROWS = [
 export type Key = (typeof ROWS)[number]['key']
 export type ConfigKey = Required<Row> & { readonly key: Key }
 
-/** `cacheMiB` has `--cache-mib`. */
+/** Converts a key to the name of its flag, such as `cacheMiB` to `cache-mib`. */
 export const flagOf = (key: string): string =>
   key.replaceAll(/[KMG]iB|[A-Z]/g, (part) => `-${part.toLowerCase()}`).replaceAll('.', '-')
 
@@ -602,7 +605,7 @@ export const CONFIG_KEYS: readonly ConfigKey[] = ROWS.map((row) => {
   return { byFleet: false, flag, env: `GODWIT_${flag.toUpperCase().replaceAll('-', '_')}`, ...row }
 })
 
-/** Values by their keys, in the form of the file: `http.listen` becomes `listen` in `http`. */
+/** Nests values by their dotted keys, as the file does: `http.listen` becomes `listen` in `http`. */
 export function nested<T>(values: Iterable<readonly [string, T]>): Record<string, T | Record<string, T>> {
   const file: Record<string, T | Record<string, T>> = {}
   for (const [key, value] of values) {
@@ -621,27 +624,33 @@ export function defaultDataDir(env: Environment, root: boolean): string {
   return join(env['XDG_DATA_HOME'] ?? join(home(env), '.local', 'share'), 'godwit')
 }
 
-/** Outside of the data folder, so that a copy of that does not include it. */
+/**
+ * Returns the default folder of the mark. It is outside the data folder, so that a copy of the data folder does not
+ * include the mark.
+ */
 export function defaultMarkDir(env: Environment, root: boolean): string {
   if (root) return '/var/lib/godwit-marks'
   return join(env['XDG_STATE_HOME'] ?? join(home(env), '.local', 'state'), 'godwit', 'marks')
 }
 
-/** Read if it exists, and no other file is given. */
+/** Returns the path of the configuration file that is read if it exists and no other file is given. */
 export function defaultConfigFile(env: Environment, root: boolean): string {
   if (root) return '/etc/godwit/config.yaml'
   return join(env['XDG_CONFIG_HOME'] ?? join(home(env), '.config'), 'godwit', 'config.yaml')
 }
 
-/** The port for operators is the one for peers and this. */
+/** The offset of the default port for operators from the port for peers. */
 export const OPERATOR_PORT_ABOVE = 3
 export const SOCKET_NAME = 'control.sock'
-/** Outside of the data folder, which one group can enter at most: that of the operators. */
+/**
+ * The default socket for viewers. It is outside the data folder, which only one Unix group can enter: the operators'
+ * group.
+ */
 export const VIEWER_SOCKET = '/run/godwit/viewer.sock'
 
-/** A shell replaces ~ and $HOME, but not in a file, in a variable of systemd, or after the = of an option. */
+/** Expands a leading ~ or $HOME. No shell does that in a file, in a variable of systemd, or after the = of an option. */
 export const withHome = (path: string, env: Environment): string =>
   path.replace(/^(~|\$HOME|\$\{HOME\})(?=\/|$)/, () => home(env))
 
-/** node/main.ts sets HOME. */
+/** Returns the home folder. node/main.ts makes sure that HOME is set. */
 const home = (env: Environment): string => env['HOME'] ?? '/'

@@ -24,14 +24,17 @@ import { parseBudget, parseBytes, parseQuota } from './quota.ts'
 import { isTimeZone } from './wall-time.ts'
 import { overlap, parseDevice } from './device-address.ts'
 
-/** YAML 1.2 reads these as text, and YAML 1.1 as true and false. */
+/**
+ * The words that are accepted as booleans. YAML 1.1 reads yes, no, on and off as booleans, but YAML 1.2 reads them as
+ * text.
+ */
 const SWITCHES: ReadonlyMap<unknown, boolean> = new Map(
   Object.entries({ true: true, yes: true, on: true, false: false, no: false, off: false }),
 )
 const boolean = z.preprocess((value) => SWITCHES.get(value) ?? value, z.boolean())
 const orOff = <S extends z.ZodType>(schema: S) =>
   z.preprocess((value) => (value === false ? 'off' : value), schema)
-/** A single value needs no brackets. */
+/** Lets a list also be written as text without brackets: a single value, or values separated by commas. */
 const listOf = <S extends z.ZodType>(schema: S) =>
   z.preprocess(
     (value) => (typeof value === 'string' ? value.split(',').map((each) => each.trim()) : value),
@@ -44,7 +47,7 @@ const sizeIn = (unitBytes: number, max: number) =>
     return bytes === undefined ? value : Math.floor(bytes / unitBytes)
   }, z.int().min(0).max(max))
 
-/** A flag or a variable gives a number as text. */
+/** Converts a string of digits to a number, because flags and variables give numbers as text. */
 const numberIfDigits = (value: unknown): unknown =>
   typeof value === 'string' && /^\d+$/.test(value) ? Number(value) : value
 
@@ -94,11 +97,11 @@ const pools = z
   })
 
 const ADDRESSES_MAX = 16
-/** The current key, and earlier ones. */
+/** The most encryption keys of the store, counting the current key and earlier keys. */
 const KEY_FILES_MAX = 8
 
 const path = z.string().min(1).max(4_096)
-/** YAML reads the number of a group as a number. */
+/** A Unix group by name or number. YAML parses a numeric group as a number, so it is converted to text. */
 const unixGroup = z.preprocess(
   (value) => (typeof value === 'number' ? String(value) : value),
   z.string().regex(/^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$/, 'must be the name or number of a Unix group'),
@@ -121,13 +124,13 @@ const alertTarget = (isValid: (text: string) => boolean, form: string) =>
 const mailAddress = z
   .email({ pattern: z.regexes.html5Email, error: 'must be a mail address: ops@example.org' })
   .max(254)
-/** Each gets a mail of its own. */
+/** The most recipients of alert mails. Each recipient gets a separate mail. */
 const RECIPIENTS_MAX = 16
 
-/** Every sample of the host names them. */
+/** The most driver programs on a host. The limit is low, because every sample of the host lists them. */
 const RUNTIMES_MAX = 16
 
-/** Each rule is evaluated every few seconds. */
+/** The most rules in `transfer.limits`. Each rule is evaluated every few seconds. */
 const LIMITS_MAX = 32
 const parsed = <T>(parse: (text: string) => T | undefined, otherwise: string) =>
   z.string().transform((text, context) => {
@@ -167,7 +170,10 @@ function isPortRange(text: string): boolean {
   return Number(first) <= Number(last) && Number(last) <= 65_535
 }
 
-/** A line for a shell would fail only much later, such as after the host has given up its VMs. */
+/**
+ * A program and its arguments. A shell command line is refused here, because it would fail only much later, such as
+ * after the host has given up its VMs.
+ */
 const command = listOf(
   z
     .array(z.string().min(1).max(4_096))
@@ -236,7 +242,8 @@ export const SCHEMAS = {
     z
       .string()
       .max(32)
-      // As GiB it could delete the kept copies of VMs.
+      // A bare number is a percentage. Read as GiB, it could be so small a quota that the kept copies of VMs are
+      // deleted.
       .transform((text) => (/^\d{1,2}$|^100$/.test(text) ? `${text}%` : text))
       .refine((text) => parseQuota(text) !== undefined, 'must be a size (200GiB), a part (80%), or off'),
   ),
@@ -273,7 +280,7 @@ export const SCHEMAS = {
         'must be a size with its unit (500MB, 1.5GB, 2GiB), or off',
       ),
   ),
-  // Every month has these days.
+  // The day is at most 28, so that every month has it.
   billingDay: z.int().min(1).max(28),
   folders: z
     .record(
@@ -365,11 +372,11 @@ export const SCHEMAS = {
   'log.level': z.enum(['debug', 'info', 'warn', 'error']),
 } as const satisfies Record<Key, z.ZodType>
 
-/** `http: off` means `http: { listen: off }`, like the flag. */
+/** Expands the shorthand `http: off` to `http: { listen: off }`, to match the flag `--http`. */
 const listenAlone = (value: unknown): unknown =>
   typeof value === 'string' || value === false ? { listen: value } : value
 
-/** A map of the file. Every key is optional. */
+/** Builds the schema of one mapping in the file. Every key is optional. */
 function section(keys: Readonly<Record<string, z.ZodType | Record<string, z.ZodType>>>): z.ZodType<object> {
   const shape = Object.entries(keys).map(([key, inner]) => {
     if (inner instanceof z.ZodType) return [key, inner.optional()] as const
@@ -402,7 +409,7 @@ function isWebUrl(text: string): boolean {
   return url?.protocol === 'https:' || url?.protocol === 'http:'
 }
 
-/** A URL with a host and without a path. */
+/** Returns whether the text is a URL with a host, without a path, and with an allowed scheme and query. */
 function isServer(text: string, schemes: RegExp, queries: RegExp): boolean {
   const url = URL.parse(text)
   if (url === null || url.hostname === '' || url.pathname.length > 1 || url.hash !== '') return false

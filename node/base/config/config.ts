@@ -30,7 +30,10 @@ import { FEATURE_LEVEL } from '../../../protocols/features.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
 import { lowerFirst } from '../text.ts'
 
-/** By key. A text that names nothing is empty; an address or a target that is not used is `off`, in a list alone. */
+/**
+ * The configuration's values by dotted key. An unset text is empty. An unused address or target is `off`, or `['off']`
+ * if the key is a list.
+ */
 type Values = { readonly [K in Key]: Readonly<z.output<(typeof SCHEMAS)[K]>> }
 type Outer<K> = K extends `${infer Section}.${string}` ? Section : K
 type Section<S extends string> = {
@@ -41,7 +44,10 @@ export type Config = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : S
 
 /** The origin of each value: `flag --name`, `env GODWIT_NAME`, `file /etc/godwit/config.yaml`, `default`. */
 type Origins = Readonly<Record<Key, string>>
-/** `typed`: the values of flags and variables, as the file would have them. */
+/**
+ * The result of reading the configuration. `typed` has the values of flags and variables, in the form that the file
+ * would have.
+ */
 export type Read = {
   readonly config: Config
   readonly origins: Origins
@@ -57,12 +63,12 @@ export type Machine = {
   readonly cpus: number
   readonly memoryMiB: number
   readonly cwd: string
-  /** Whether its kernel has IPv6, with or without an address. */
+  /** Whether the kernel supports IPv6, even if the host has no IPv6 address. */
   readonly hasIpv6: boolean
   diskGiB(folder: string): number
 }
 
-/** A configuration of a few hundred labels is 20 KiB. */
+/** The largest configuration file. A file with a few hundred labels takes 20 KiB. */
 const FILE_BYTES_MAX = 64 * 1024
 /** `sun_path` has 108 bytes with the closing zero. A longer path would be truncated. */
 const SOCKET_PATH_BYTES_MAX = 107
@@ -142,7 +148,7 @@ export async function readConfigFile(file: string): Promise<Outcome<object>> {
 }
 
 export async function parseConfig(text: Uint8Array, file: string): Promise<Outcome<object>> {
-  // Loaded only for a file: it takes 4 MiB and 20 ms.
+  // The YAML parser is loaded only if there is a file, because it takes 4 MiB and 20 ms.
   const { parseYaml } = await import('./yaml.ts')
   return parseYaml({
     code: 'CONFIG_INVALID',
@@ -154,7 +160,7 @@ export async function parseConfig(text: Uint8Array, file: string): Promise<Outco
   })
 }
 
-/** Where a fleet of hosts puts its configuration: beside the host's own. */
+/** Returns the path of the configuration that a fleet of hosts writes, which is beside the host's own file. */
 export function fleetFileOf(flags: Flags, env: Environment, machine: Machine): string {
   const own = configFile(flags, env, machine) ?? defaultConfigFile(env, machine.root)
   return `${own.replace(/\.ya?ml$/, '')}.fleet.yaml`
@@ -169,7 +175,7 @@ export function forFleet(read: Outcome<object>): Outcome<object> {
     : read
 }
 
-/** The value of one key, for `config show`. */
+/** Returns the value of a dotted key in a nested configuration. */
 export const pick = (from: object, key: Key): unknown =>
   key
     .split('.')
@@ -187,7 +193,7 @@ export function thisMachine(): Machine {
   }
 }
 
-/** The first part of a host name, as a DNS label. */
+/** Converts the first part of a host name to a valid DNS label. */
 export function labelOf(host: string): string {
   const short = host.split('.')[0] ?? ''
   const label = short
@@ -204,7 +210,7 @@ function configFile(flags: Flags, env: Environment, machine: Machine): string | 
   return existsSync(usual) ? usual : undefined
 }
 
-/** The value of the flag, else of the variable. */
+/** Returns a key's validated value from its flag, or else from its environment variable. */
 function typedValue(
   row: ConfigKey,
   flags: Flags,
@@ -260,13 +266,13 @@ function fromText(
 const wordsOf = (said: string | readonly string[]): string[] =>
   [said].flat().flatMap((text) => text.split(',').map((word) => word.trim()))
 
-/** The key of a label that has two values. */
+/** Returns the key of a label that is given with two different values, if there is one. */
 function keyGivenTwice(said: string | readonly string[]): string | undefined {
   const keys = [...new Set(wordsOf(said))].map((word) => split(word)[0])
   return keys.find((key, at) => keys.indexOf(key) < at)
 }
 
-/** Without `=` the value is undefined, which the schema refuses with the name of the label. */
+/** Splits `key=value`. Without `=` the value is undefined, which the schema refuses with the name of the label. */
 function split(word: string): [string, unknown] {
   const at = word.indexOf('=')
   return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)]
@@ -275,7 +281,8 @@ function split(word: string): [string, unknown] {
 /** Adds the defaults. */
 function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
   const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
-  // Both families, whatever addresses the host has: they may come after the peer has started.
+  // The peer listens on IPv4 and IPv6 whatever addresses the host has, because addresses may be assigned after the peer
+  // has started.
   const listen = given.listen ?? ['/ip4/0.0.0.0/tcp/4710', ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : [])]
   const values: Values = {
     dataDir,
@@ -365,14 +372,20 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
   return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config
 }
 
-/** Port 0 means any free port. It stays 0, and follows the last port. */
+/**
+ * Adds `by` to the port of a multiaddr. Port 0, which means any free port, stays 0. A result above 65535 also becomes
+ * 0.
+ */
 const higher = (address: string, by: number): string =>
   address.replace(/\/tcp\/(\d+)/, (_, port: string) => {
     const next = port === '0' ? 0 : Number(port) + by
     return `/tcp/${next > 65_535 ? 0 : next}`
   })
 
-/** The size of the file system, by the nearest existing folder; 0 if it is not known. */
+/**
+ * Returns the size in GiB of the file system that holds the folder or its nearest existing parent, or 0 if that is
+ * unknown.
+ */
 function diskOf(folder: string): number {
   for (let at = folder; ; at = dirname(at)) {
     try {

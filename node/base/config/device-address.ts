@@ -1,5 +1,5 @@
 /**
- * How the configuration says which device of its host has a name. Pure.
+ * Parses the addresses by which the configuration identifies a host's USB and PCI devices.
  *
  *   usb:04b8:0202          by vendor and product          usb:1-4.2                 whatever is plugged into that port
  *   usb:04b8:0202:SERIAL   one of several that are alike  pci:01:00.0+01:00.1       these functions, which go to a guest together
@@ -12,10 +12,10 @@ export type UsbAddress = {
 }
 export type DeviceAddress = UsbAddress | { readonly bus: 'pci'; readonly functions: readonly string[] }
 
-/** Addresses as they are written, by name. */
+/** Maps each device's name to its address, as written in the configuration. */
 export type NamedDevices = Readonly<Record<string, string>>
 
-/** The guest gets them in one slot. */
+/** The most PCI functions in one device. The guest gets them all in one PCI slot. */
 const FUNCTIONS_MAX = 8
 const FUNCTION = /^([0-9a-f]{4,5}:)?[0-9a-f]{2}:[01][0-9a-f]\.[0-7]$/
 
@@ -33,7 +33,10 @@ export function parseDevice(text: string): DeviceAddress | undefined {
 export const pciAddress = (functions: readonly string[]): string =>
   `pci:${functions.map((each) => each.replace(/^0000:/, '')).join('+')}`
 
-/** Whether a port has the device that an id names is known only once that is plugged in. */
+/**
+ * Returns whether two addresses may name the same device. A USB port and a USB id never count as overlapping, because
+ * that is known only once the device is plugged in.
+ */
 export function overlap(one: string, other: string): boolean {
   const [a, b] = [parseDevice(one), parseDevice(other)]
   if (a?.bus === 'pci' && b?.bus === 'pci') return a.functions.some((each) => b.functions.includes(each))

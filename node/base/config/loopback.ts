@@ -1,3 +1,3 @@
-/** Whether a host of a URL or of an address to listen on is reached from this machine alone. */
+/** Returns whether a host name or address is a loopback address, which only this machine can reach. */
 export const isLoopback = (host: string): boolean =>
   host === 'localhost' || host === '::1' || host === '[::1]' || /^127\.[\d.]+$/.test(host)

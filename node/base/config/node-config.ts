@@ -11,25 +11,31 @@ export type NodeConfig = {
   readonly devices?: NamedDevices
   /** The part of this host that VMs may use. */
   readonly capacity: { readonly cpus: number; readonly memoryMiB: number; readonly diskBytes: number }
-  /** For images; undefined: the disk alone bounds them. */
+  /** The disk quota for images. If it is undefined, only the size of the disk limits them. */
   readonly quota?: Quota | undefined
-  /** `store.pool` */
+  /** The pool that holds the chunk store, from the key `store.pool`. */
   readonly storePool?: string
-  /** `uplink`: peers that share one fail together; empty: the site's. */
+  /**
+   * The Raft settings. Peers with the same `uplink` are assumed to fail together. An empty `uplink` means the site's
+   * uplink.
+   */
   readonly raft: { readonly noVote: boolean; readonly uplink: string; readonly levelMax?: number | undefined }
-  /** Default address for published images; empty: none. */
+  /** The default address for published images, or empty if there is none. */
   readonly torrentListen: string
-  /** Undefined when the configuration names no target. */
+  /** The thresholds for alerts, or undefined if the configuration names no target for alerts. */
   readonly alerts?: AlertLimits | undefined
-  /** Of bulk transfers. */
+  /** The bandwidth limits of bulk transfers. */
   readonly limits: Limits
-  /** What this peer says of its site. The site is metered if any of its peers says so (state/mesh-index.ts). */
+  /**
+   * Whether this peer declares its site's link as metered. The site is metered if any of its peers does so
+   * (state/mesh-index.ts).
+   */
   readonly metered: boolean
-  /** For the whole site in a month, which begins on `day`. */
+  /** The monthly traffic budget of the whole site. The month begins on `day`. */
   readonly budget?: { readonly bytes: number; readonly day: number } | undefined
-  /** At which operators at other machines connect; 0: they cannot. */
+  /** The port to which remote operators connect, or 0 if they cannot connect. */
   readonly operatorPort: number
-  /** On which the peer listens only at times. `last`: of a range. */
+  /** The ports on which the peer listens only some of the time. `last` is the end of a range of ports. */
   readonly ownPorts?: readonly {
     readonly protocol: 'tcp' | 'udp'
     readonly port: number
@@ -37,13 +43,13 @@ export type NodeConfig = {
   }[]
   /** Which sites may use exec, console and logs on the guests of this host (node/toolkit/closed-guests.ts). */
   readonly guestAccess: 'mesh' | 'site'
-  /** Their public keys, sorted (protocols/signatures.ts). */
+  /** The public keys of the site's signers, sorted (protocols/signatures.ts). */
   readonly signers?: readonly string[]
   /** The status endpoint. `url` is empty when it is off. */
   readonly http: {
     readonly url: string
     readonly tokens: TokenRule
-    /** What is wrong with it; empty: nothing. */
+    /** Returns a description of the endpoint's current problem, or an empty string if it works. */
     problem(): string
   }
 }

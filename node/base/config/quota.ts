@@ -1,9 +1,9 @@
 /** Parses sizes with a unit, and `store.quota`: how much of the disk images may take. */
 
-/** In bytes, or as a share of the disk. */
+/** A quota, either in bytes or as a fraction of the disk. */
 export type Quota = { readonly bytes: number } | { readonly share: number }
 
-/** `200GiB`, `80%`, `off`; undefined for any other text. */
+/** Parses `200GiB`, `80%` or `off`. Returns undefined for any other form. */
 export function parseQuota(text: string): Quota | 'off' | undefined {
   if (text === 'off') return 'off'
   const share = Number(/^(\d{1,3}(?:\.\d{1,3})?) ?%$/.exec(text)?.[1])
@@ -14,7 +14,10 @@ export function parseQuota(text: string): Quota | 'off' | undefined {
 
 const UNITS = ['b', 'k', 'm', 'g', 't']
 
-/** Undefined without a unit. G and GB mean GiB, as in VM specs (node/vm/spec-size.ts). */
+/**
+ * Parses a size into bytes, or returns undefined if it has no unit. G and GB mean GiB, as in VM specs
+ * (node/vm/spec-size.ts).
+ */
 export function parseBytes(text: string): number | undefined {
   const [, number, unit = ''] = /^(\d{1,12}(?:\.\d{1,3})?) ?(b|[kmgt](?:i?b)?)$/i.exec(text.trim()) ?? []
   return number === undefined
@@ -22,7 +25,10 @@ export function parseBytes(text: string): number | undefined {
     : Math.floor(Number(number) * 1024 ** UNITS.indexOf(unit.charAt(0).toLowerCase()))
 }
 
-/** Providers count in powers of ten, so G and GB do here. `1,500MB` and `1.500MB` could mean two things, and are refused. */
+/**
+ * Parses a traffic budget into bytes. G and GB are powers of ten here, as providers count them. `1,500MB` and `1.500MB`
+ * are ambiguous, and are refused.
+ */
 export function parseBudget(text: string): number | undefined {
   const [, number = '', prefix = '', binary] =
     /^(\d{1,9}(?:[.,]\d{1,2})?)\s?([kmgt])(i)?(?:b|bytes?)?(?:\s?\/\s?month)?$/i.exec(text.trim()) ?? []

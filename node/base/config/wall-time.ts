@@ -1,7 +1,10 @@
 /** Local time in a time zone. */
 import { DAYS, type WallTime } from '../../../protocols/rate/schedule.ts'
 
-/** `zone`: an IANA name; empty: the zone of this host. Loading a named one takes 10 ms and 10 MiB, so that waits for the first use. */
+/**
+ * Returns a function that converts a timestamp to local time. `zone` is an IANA name, or empty for this host's zone.
+ * Loading a named zone takes 10 ms and 10 MiB, so it is delayed until the first use.
+ */
 export function wallTimeIn(zone: string): (ms: number) => WallTime {
   if (zone === '') return localTime
   let format: Intl.DateTimeFormat | undefined
@@ -30,7 +33,10 @@ export function isTimeZone(zone: string): boolean {
 
 export const zoneNamed = (zone: string): string => formatIn(zone).resolvedOptions().timeZone
 
-/** JavaScript reads these as zones of other continents than most people mean. */
+/**
+ * Abbreviations that JavaScript resolves to a zone on another continent than most people mean, each with the zones to
+ * suggest.
+ */
 const MISREAD: Readonly<Record<string, string>> = {
   ACT: 'America/Rio_Branco or Australia/Darwin',
   ART: 'America/Argentina/Buenos_Aires',

@@ -15,11 +15,17 @@ import {
 
 export type Fault = { readonly offset: number; readonly why: string }
 
-/** Of the parser's stack: more than twice what any schema here has. */
+/** The deepest stack that the parser may reach. It is more than twice the depth of any of Godwit's schemas. */
 const DEPTH_MAX = 64
-/** Each is looked up among all anchors and aliases before it. */
+/**
+ * The most aliases in a document. The library looks each alias up among all earlier anchors and aliases, which takes
+ * quadratic time.
+ */
 const ALIASES_MAX = 2_048
-/** The parser makes an Error of each mistake, and only the first is shown. */
+/**
+ * Parsing stops after this many mistakes, because the parser creates an Error for each of them and only the first is
+ * shown.
+ */
 const MISTAKES_MAX = 100
 
 export function parseBounded(
@@ -51,7 +57,7 @@ export function parseBounded(
   }
 }
 
-/** Finds a key that is there twice, and aliases that would make the text longer than `lengthMax` if they were written out. */
+/** Finds duplicate keys, and aliases that would make the text longer than `lengthMax` if they were written out. */
 export function faultIn({ contents }: Document.Parsed, lengthMax: number): Fault | undefined {
   const anchors = new Map<string, number>()
   let aliases = 0
@@ -70,7 +76,8 @@ export function faultIn({ contents }: Document.Parsed, lengthMax: number): Fault
       }
     }
     const before = addedLength
-    // An alias inside of its own anchor has no end.
+    // An anchor's length counts as infinite until its node ends, because an alias inside its own anchor would expand
+    // without end.
     if (node.anchor !== undefined) anchors.set(node.anchor, Infinity)
     const keys = new Set<unknown>()
     for (const item of isScalar(node) ? [] : node.items) {

@@ -22,18 +22,21 @@ import { faultIn, parseBounded } from './yaml-bounds.ts'
 
 export type Parse<S extends z.ZodType> = {
   readonly code: 'CONFIG_INVALID' | 'SPEC_INVALID'
-  /** Named in failures. */
+  /** The file name that failures report. */
   readonly file: string
   readonly text: string | Uint8Array
   readonly bytesMax: number
   readonly schema: S
   /** Other names of keys that the schema accepts, with the name in the schema. */
   readonly aliases?: Readonly<Record<string, string>>
-  /** What people call keys: the first that exists at that place is named when one is unknown. */
+  /**
+   * Maps words that people may use for a key to real keys. For an unknown key, the error suggests the first of them
+   * that is valid at that position.
+   */
   readonly synonyms?: Readonly<Record<string, readonly string[]>>
   /** `http.listen: off` is read as `http: { listen: off }`, as the docs name the keys. */
   readonly hasDottedKeys?: boolean
-  /** Where in the value that the text stands for the schema begins. */
+  /** Returns the path of the part of the document that the schema applies to. */
   readonly within?: (value: unknown) => Path
 }
 
@@ -44,23 +47,29 @@ export type Checked<T> = { readonly value: T } | Mistake
 type Source = Omit<Parse<z.ZodType>, 'schema' | 'within'>
 
 export type YamlDocument = {
-  /** `check` replaces numbers in it by their text, where a schema wants text. */
+  /**
+   * The document's parsed value. Where a schema expects text, `check` replaces numbers in this value by their source
+   * text.
+   */
   readonly value: unknown
   check<S extends z.ZodType>(schema: S, at?: Path): Checked<z.output<S>>
-  /** With the line and column of the path. */
+  /** Converts a mistake to a failure that has the line and column of the mistake's path. */
   failure(mistake: Mistake): Failure & { readonly code: Source['code'] }
 }
 
 /** A position in the text: the invalid node, or the nearest one around it. */
 type Spot = { readonly key: string; readonly offset: number }
 
-/** What comes along when text is copied from a web page or a chat, where the parser's message would not name it. */
+/**
+ * Artefacts of copying text from a web page or a chat, each with its own message, because the parser's message would
+ * not name the cause.
+ */
 const PASTED: readonly (readonly [mark: RegExp, why: string])[] = [
   [/^```/m, 'this line belongs to Markdown: remove the lines with ```'],
   [/(?<=:)\u00a0/, 'a no-break space: type an ordinary space'],
 ]
 
-/** The parser speaks of nested and compact mappings. */
+/** Replaces the parser's message about nested and compact mappings, which does not say what to fix. */
 const KEY_IN_VALUE =
   'a second colon in this line, or the next line is indented too far. Several keys in a line need braces: { name: web, cpus: 2 }'
 
@@ -74,7 +83,7 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
   return 'why' in checked ? failed(document.failure(checked)) : ok(checked.value)
 }
 
-/** An empty text has one document, whose value is null. */
+/** Parses a text into at most `documentsMax` documents. An empty text has one document, whose value is null. */
 export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocument[]> {
   const { code, file, bytesMax, aliases = {} } = parse
   const bytes = Buffer.byteLength(parse.text)
@@ -83,7 +92,7 @@ export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocum
   }
   const decoded = typeof parse.text === 'string' ? parse.text : decodeText(parse.text)
   if (typeof decoded !== 'string') return failed({ code, file, key: ROOT, ...decoded })
-  // A single CR ends a line in YAML, but not for this parser.
+  // A lone CR is converted to LF, because it ends a line in YAML but not in this parser.
   const text = decoded.replaceAll(/\r(?!\n)/g, '\n')
   const lines = new LineCounter()
   const failure = ({ key, offset }: Spot, why: string): ReturnType<YamlDocument['failure']> => {
@@ -115,7 +124,7 @@ function valueOf(
   { bytesMax, hasDottedKeys }: Source,
   fault: (spot: Spot, why: string) => Outcome<never>,
 ): Outcome<unknown> {
-  // A warning is mostly an unknown tag, whose meaning would be a guess.
+  // Warnings count as errors. A warning usually means an unknown tag, whose meaning would have to be guessed.
   const broken = document.errors[0] ?? document.warnings[0]
   const pasted = broken && PASTED.find(([mark]) => mark.test(text))
   if (pasted !== undefined) return fault({ key: 'yaml', offset: text.search(pasted[0]) }, pasted[1])
@@ -146,7 +155,10 @@ function valueOf(
   }
 }
 
-/** @param mend Changes `value`, and tells whether it did. */
+/**
+ * Validates a value against a schema, and describes the most relevant mistake.
+ * @param mend May repair `value` in place after a failed check. If it returns true, the check is repeated.
+ */
 export function checkValue<S extends z.ZodType>(
   schema: S,
   value: unknown,
@@ -157,7 +169,7 @@ export function checkValue<S extends z.ZodType>(
   if (!checked.success && mend?.(checked.error.issues) === true) checked = schema.safeParse(value)
   if (checked.success) return { value: checked.data }
   const { issues } = checked.error
-  // A key that is misspelt is missing too, and the misspelling is the cause.
+  // An unknown key is reported first, because a misspelt key also causes an issue about a missing key.
   const issue = issues.find(({ code: kind }) => kind === 'unrecognized_keys') ?? issues[0]
   if (issue === undefined) return { path: [], why: 'is refused' }
   const { path } = issue
@@ -173,7 +185,10 @@ export function checkValue<S extends z.ZodType>(
   }
 }
 
-/** @returns The place of a key that is set in both forms. */
+/**
+ * Rewrites top-level keys such as `http.listen` as nested maps.
+ * @returns The position of a key that is set in both forms, if there is one.
+ */
 function nestDottedKeys({ contents }: Document.Parsed): Spot | undefined {
   if (!isMap(contents)) return undefined
   for (const item of contents.items.filter(({ key }) => isScalar(key))) {
@@ -212,7 +227,7 @@ function keepAsTyped(document: Document, at: Path, value: unknown, issues: reado
   return isChanged
 }
 
-/** The text of a number or a boolean. */
+/** Returns the source text of the number or boolean at `path`. */
 function typedAt(document: Document, path: Path): string | undefined {
   let node = document.contents as Node | null | undefined
   for (const step of path) {
@@ -224,10 +239,10 @@ function typedAt(document: Document, path: Path): string | undefined {
   return typeof node.value === 'number' || typeof node.value === 'boolean' ? node.source : undefined
 }
 
-/** Named as the key when the whole text is invalid. */
+/** The key that a failure names when the whole text is invalid. */
 const ROOT = 'document'
 
-/** A missing key has the position of the map that lacks it. */
+/** Returns the position of `path` in the text. For a missing key, it returns the position of the map that lacks the key. */
 function spotOf(document: Document, path: Path, aliases: Readonly<Record<string, string>>): Spot {
   const written = (name: string): string[] => [
     name,
@@ -308,7 +323,7 @@ function kindOf(value: unknown): string {
 
 const firstLine = (text: string): string => lowerFirst(text.split('\n')[0] ?? '')
 
-/** The part of `schema` that reads the value at `path`. */
+/** Returns the part of `schema` that reads the value at `path`. */
 export function schemaAt(schema: z.core.$ZodType, path: Path): z.core.$ZodType | undefined {
   let at: z.core.$ZodType | undefined = schema
   for (const step of path) at = at && child(bare(at), step)
@@ -325,7 +340,7 @@ type Def = {
 }
 const defOf = (schema: z.core.$ZodType): Def => schema._zod.def as Def
 
-/** Without defaults, optionals and preprocessing. */
+/** Strips defaults, optionals and preprocessing from a schema. */
 function bare(schema: z.core.$ZodType): z.core.$ZodType {
   const { innerType, in: before, out } = defOf(schema)
   if (innerType !== undefined) return bare(innerType)
@@ -338,7 +353,7 @@ function child(schema: z.core.$ZodType, step: PropertyKey): z.core.$ZodType | un
   return Object.hasOwn(shape, step) ? shape[step] : (element ?? valueType)
 }
 
-/** The most similar known word, if it is similar enough. */
+/** Returns the known word that is most similar to `typed`, if it is similar enough. */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const lower = typed.toLowerCase().slice(0, 64)
   const far = Math.max(1, Math.floor(lower.length / 3))
@@ -351,7 +366,10 @@ export function nearest(typed: string, known: readonly string[]): string | undef
   return best?.word
 }
 
-/** Letters to add, drop, replace or swap with the next (optimal string alignment). */
+/**
+ * Returns the edit distance: the number of letters to add, drop, replace or swap with a neighbour (optimal string
+ * alignment).
+ */
 function distance(a: string, b: string): number {
   let before: number[] = []
   let row = Array.from({ length: b.length + 1 }, (_, index) => index)

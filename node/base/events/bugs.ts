@@ -17,7 +17,7 @@ type Ports = { readonly clock: Clock; readonly events: Events }
 /** `status` shows a bug for this long, so that an operator who checks once a day does not miss it. */
 const SHOWN_MS = 24 * 3_600_000
 const WHY_LENGTH_MAX = 200
-/** The first few frames of a stack name the place. */
+/** The length at which a logged stack is cut. Its first few frames are enough to locate the bug. */
 const STACK_LENGTH_MAX = 1_000
 
 export class Bugs {
@@ -26,7 +26,7 @@ export class Bugs {
   readonly #lastMs = new Map<string, number>()
   #mark: BugMark | undefined
 
-  /** `crash` has ended an earlier process of this peer. */
+  /** `crash` describes the crash that ended an earlier process of this peer, if there was one. */
   constructor(ports: Ports, crash?: BugMark) {
     this.#ports = ports
     this.#mark = crash
@@ -46,7 +46,7 @@ export class Bugs {
     this.#ports.events.record('bug', { what, why, stack })
   }
 
-  /** A runner whose routines fail with INTERNAL when they meet a bug. `what` names them in the log. */
+  /** Returns a runner whose routines fail with INTERNAL when they meet a bug. `what` names them in the log. */
   runner(what: string): Runner {
     return new Runner(this.#ports.clock, (error) => this.report(what, error))
   }

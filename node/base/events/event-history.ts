@@ -1,6 +1,7 @@
 /**
- * The events that this peer can tell of: from its journal, and from its copies of other peers' journals. The newest are in memory, from the
- * first question on. Until then it keeps nothing, and does not load the journal's libraries.
+ * Answers queries for events from this peer's journal and from its copies of other peers' journals. From the first
+ * query on, the newest events are kept in memory. Until then the class keeps nothing, and does not load the journal's
+ * libraries.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -26,7 +27,7 @@ import {
 import { eventOf, inOrder, merged, type PeerEvent, RecentEvents } from './recent-events.ts'
 
 export type EventQuery = {
-  /** Names what is wanted: the same key means the same events. */
+  /** The cache key of the `wanted` filter. Queries with the same key must select the same events. */
   readonly key: string
   readonly limit: number
   readonly sinceMs: number
@@ -36,13 +37,13 @@ export type EventQuery = {
 type NewsQuery = {
   readonly limit: number
   readonly wanted: (event: PeerEvent) => boolean
-  /** Keys of the journals that are asked for; absent: all. */
+  /** The keys of the journals to read. Without it, all journals are read. */
   readonly only?: ReadonlySet<string> | undefined
 }
 export type News<Event = PeerEvent> = {
   readonly events: readonly Event[]
   readonly positions: Positions
-  /** False: there is more. */
+  /** False if more events are available than this answer contains. */
   readonly isWhole: boolean
 }
 
@@ -56,26 +57,32 @@ type Ports = {
   readonly events: Pick<EventLog, 'watch'>
 }
 
-/** Read from each journal at the first question. Each start of a peer has some, in a folder of its own that takes 30 ms to open. */
+/**
+ * The number of entries read from each journal at the first query. Each start of a peer has its entries in a separate
+ * folder, which takes 30 ms to open.
+ */
 const FIRST_ENTRIES = 256
 const timeOf = ({ entry }: PeerEvent): number => entry.atMs
-/** Lists whose older part is remembered: programs ask for the same one again and again. */
+/** The number of queries whose older events are cached, because programs repeat the same query. */
 const OLDER_KEPT = 4
 
 export class EventHistory {
   readonly #ports: Ports
   readonly #runner: Runner
-  /** Up to when the copy of another peer's journal goes, as far as this peer knows. */
+  /** For each other peer, the time up to which the local copy of its journal is known to be complete. */
   readonly #copied = new Map<PeerId, number>()
-  /** Of lists that begin before the recent events, what was read from the journals. */
+  /** Caches the events that were read from the journals for queries that reach further back than the events in memory. */
   readonly #older = new Map<string, readonly PeerEvent[]>()
   #olderUntilMs = 0
   /** The last event of each journal here. */
   readonly #newest = new Map<PeerId, PeerEvent>()
   readonly #learned = new Map<PeerId, CopyPosition>()
-  /** What was known of a journal before it was replaced. */
+  /** For each peer whose journal was replaced, the time of the newest event known from the old journal. */
   readonly #knownMs = new Map<PeerId, number>()
-  /** Questions for which a journal was read in vain: followers repeat them. */
+  /**
+   * For each journal, the last query that found nothing. Followers repeat their queries, so this avoids reading the
+   * journal again.
+   */
   readonly #nothingAfter = new Map<PeerId, string>()
   #recent: RecentEvents | undefined
   #loading: Branch<RecentEvents> | undefined
@@ -87,13 +94,17 @@ export class EventHistory {
     this.#runner = new Runner(ports.clock)
     const { clock, events, transport } = ports
     events.watch((entry) => this.#add(eventOf(transport.self, entry)))
-    // Until then its events came within seconds.
+    // When a peer disconnects, the copy of its journal counts as complete up to that time, because its events were
+    // arriving within seconds.
     transport.watch((peer, up) => {
       if (!up && this.#copied.has(peer)) this.#copied.set(peer, clock.wallMs())
     })
   }
 
-  /** Entries of another peer's journal have arrived, after which the copy is at `position`. A copy that was damaged is sent again. */
+  /**
+   * Adds the entries that have arrived from another peer's journal, after which the copy ends at `boot` and `next`.
+   * Known entries are skipped, because a damaged copy is sent again.
+   */
   learn(peer: PeerId, entries: readonly JournalEntry[], { boot, next }: CopyPosition): void {
     this.#copied.set(peer, this.#ports.clock.wallMs())
     const before = this.#learned.get(peer) ?? { boot: -1, next: 0 }
@@ -105,30 +116,39 @@ export class EventHistory {
     for (const entry of fresh) if (entry.atMs > knownMs) this.#add(eventOf(peer, entry))
   }
 
-  /** A peer comes with another journal, which begins with what was copied from the last one. */
+  /**
+   * Forgets the position in a peer's journal after the peer has replaced the journal. The new journal begins with
+   * entries of the old journal, which `learn` then skips.
+   */
   forget(peer: PeerId): void {
     this.#learned.delete(peer)
     const newest = this.#newest.get(peer)
     if (newest !== undefined) this.#knownMs.set(peer, newest.entry.atMs)
   }
 
-  /** Up to when the copy of a journal goes. Undefined for this peer, for one that is connected, and without a copy. */
+  /**
+   * Returns the time up to which the copy of a peer's journal is complete. Returns undefined for this peer, for a
+   * connected peer, and if there is no copy.
+   */
   copiedMs(peer: PeerId): number | undefined {
     return this.#ports.transport.connected().includes(peer) ? undefined : this.#copied.get(peer)
   }
 
-  /** Reads the journals at the first call. After it `copied` is complete. */
+  /**
+   * Returns the recent events, which the first call reads from the journals. After that call, `copied` lists all
+   * copies.
+   */
   load(): Routine<RecentEvents> {
     this.#loading ??= new Branch(this.#runner, this.#readRecent())
     return this.#loading.join()
   }
 
-  /** Peers of whose journals this one has copies. */
+  /** Returns the peers whose journals this peer has copies of. */
   copied(): PeerId[] {
     return [...this.#copied.keys()]
   }
 
-  /** The newest events that match, in the order in which they happened. */
+  /** Returns the newest events that match, in the order in which they happened. */
   *find(query: EventQuery): Routine<PeerEvent[]> {
     const { limit, sinceMs, wanted } = query
     const recent = yield* this.load()
@@ -153,8 +173,8 @@ export class EventHistory {
   }
 
   /**
-   * What the journals here have after these positions, each in its order; not always all of it. Journals that end there, and those that have
-   * less than the follower knows, cost nothing.
+   * Returns the events after the given positions, keeping each journal's order. The result may be partial. It costs
+   * nothing to ask for a journal that ends at its position, or that has less than the follower knows.
    */
   *news(positions: Positions, { limit, only, wanted }: NewsQuery): Routine<News> {
     const recent = yield* this.load()
@@ -198,7 +218,8 @@ export class EventHistory {
       (isFound ||= isSame(positionOf({ id: '', peer, entry }), position))
     let events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after })
     if (!isFound) {
-      // The journal has dropped that entry, or a power cut has taken it; or the follower knows more than this copy has.
+      // The position's entry was not found, so entries are selected by time. The journal has dropped that entry or lost
+      // it in a power cut, or the follower is ahead of this copy.
       const wanted = ({ atMs }: JournalEntry): boolean => atMs > position.atMs
       events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after: () => false, wanted })
     }
@@ -206,7 +227,10 @@ export class EventHistory {
     return events
   }
 
-  /** Of a follower that has seen this event, and what came here before it. */
+  /**
+   * Returns the journal positions of a follower that has seen the event with this id, and all events that reached this
+   * peer before it.
+   */
   *positionsAfter(id: string): Routine<Positions> {
     const recent = yield* this.load()
     const all = recent.all()
@@ -226,7 +250,7 @@ export class EventHistory {
   /**
    * Calls `follower` for each event that this peer learns of from now on.
    *
-   * @returns A function that ends this.
+   * @returns A function that ends the subscription.
    */
   follow(follower: (event: PeerEvent) => void): () => void {
     let end: (() => void) | undefined
@@ -269,7 +293,7 @@ export class EventHistory {
     return recent
   }
 
-  /** From each journal, one after the other. One that cannot be read has no events. */
+  /** Reads the newest matching events of each journal in turn. A journal that cannot be read yields no events. */
   *#read(
     limit: number,
     query: JournalQuery,

@@ -1,4 +1,4 @@
-/** Reports an event: as one structured line of the log, as an entry of the journal, and to those who watch. */
+/** Reports an event: as one structured line of the log, as an entry of the journal, and to the registered watchers. */
 import type { Clock } from '../../../protocols/clock.ts'
 import { type Journal, JOURNAL_TEXT_LENGTH_MAX, type JournalEntry } from '../../../storage/journal.ts'
 import type { Log } from '../log.ts'
@@ -10,7 +10,7 @@ type Ports = {
   readonly log: Log
 }
 
-/** What the parts of a peer need of it. */
+/** The interface through which the parts of a peer record events. */
 export type Events = { record<C extends EventCode>(code: C, params: EventParams<C>): void }
 
 export type EventLog = Events & { watch(handler: (entry: JournalEntry) => void): void }

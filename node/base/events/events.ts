@@ -8,13 +8,16 @@ import type { Level } from '../log.ts'
 type Values = Readonly<Record<string, string | number>>
 export type Row<P> = {
   readonly level: Level
-  /** In the journal: the kind of the entry, and the parameter that is its subject. */
+  /** The kind of the event's journal entry. `subject` names the parameter that becomes the entry's subject. */
   readonly kind: string | ((params: P) => string)
   readonly subject: keyof P & string
   readonly text: (params: P) => string
-  /** Of what this peer has only seen: where it happened. All other events happen at the peer that reports them. */
+  /**
+   * Returns where an event happened that this peer has only observed. Events without `place` happen at the peer that
+   * reports them.
+   */
   readonly place?: (params: P) => string
-  /** For the page, where the sentence is made elsewhere. */
+  /** An example sentence for the reference manual, for events whose sentence the caller supplies. */
   readonly example?: string | undefined
 }
 
@@ -26,7 +29,7 @@ const row = <P extends Values>(
   example?: string,
 ): Row<P> => ({ level, kind, subject, text, example })
 
-/** The caller makes the sentence, and passes it as `text`. */
+/** Makes the row of an event whose caller supplies the sentence in the parameter `text`. */
 const worded = <S extends string, P extends Record<S, string> = Record<S, string>>(
   level: Level,
   kind: string,
@@ -44,7 +47,7 @@ type Many = Group & { peers: number; sites: number }
 type Revision = { fleet: string; revision: number }
 type Host = { peer: string }
 type Why = { why: string }
-/** `downtimeMs`: of a move. */
+/** The parameters of an event about a job. `downtimeMs` applies only to moves. */
 type Job = Why & {
   job: string
   kind: string
@@ -55,7 +58,7 @@ type Job = Why & {
   downtimeMs: number
 }
 
-/** What this peer has seen of another one, or of many. */
+/** Makes the row of an event that this peer has observed about another peer. `ofMany` does so for many peers at once. */
 const ofPeer = <P extends Peer>(level: Level, text: (place: string, params: P) => string): Row<P> => {
   const place = ({ name, site }: P): string => `${site}/${name}`
   return { level, kind: 'peer', subject: 'peer', text: (params) => text(place(params), params), place }
