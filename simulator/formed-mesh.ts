@@ -1,7 +1,8 @@
 /**
- * The records of a mesh that has formed: what its hosts would have on disk if they had joined one after another, followed
- * the mesh's log, and stopped. So a simulation of thousands of peers begins with their start. The product's own state
- * machine admits the peers, with the commands of `godwit init`, `token create` and `join`.
+ * The records of a mesh that has formed: what its hosts would have on disk if they had joined one after another,
+ * followed the mesh's log, and stopped. So a simulation of thousands of peers can skip the joins and begin by starting
+ * the peers. The product's own state machine admits the peers, with the commands of `godwit init`, `token create` and
+ * `join`.
  */
 import { foundAlone, groupsFounded, MESH_GROUP } from '../node/state/genesis.ts'
 import { type MeshCommand, MESH } from '../node/state/mesh-machine.ts'
@@ -30,7 +31,10 @@ type Joined = { readonly identity: Identity; readonly first: () => readonly Op[]
 const EXPIRY_MS = 600_000
 const TERM = 1
 
-/** `founder` runs `init`, the others join. @returns What `init` or `join` has written at each, and the mesh's log. */
+/**
+ * Forms a mesh in which `founder` runs `init` and the other peers join. @returns For each peer, the identity and
+ * records that `init` or `join` would have written, with the mesh's log.
+ */
 export function formedMesh(
   [founder, ...others]: readonly [Joining, ...Joining[]],
   wallMs: number,
@@ -91,7 +95,7 @@ export function formedMesh(
     const sites = groupsFounded({ ...identity, founds: false }, foundsSite)
     return {
       identity,
-      // Made when they are written: each has a copy of the log.
+      // The records are built only when they are written, because each peer's records hold a copy of the log.
       first: () => [
         ...initialOps(MESH_GROUP, { member, generation: 0 }, log),
         ...foundAlone(sites, identity.peer, dice),

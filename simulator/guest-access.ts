@@ -1,4 +1,4 @@
-/** Twin of the devices of guests: a console that says again what is typed, a shell, and logs of the simulated hypervisor. */
+/** A fake of access to guests: a console that echoes its input, a shell, and the logs of the simulated hypervisor. */
 import type { ConsoleWire, GuestPort, GuestVm } from '../node/drivers/guest-port.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { SimHypervisor } from './hypervisor.ts'

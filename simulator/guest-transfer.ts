@@ -1,12 +1,13 @@
 /**
- * Twin of live moves: a guest's memory is its count. The machines at both ends are the hypervisors' (hypervisor.ts); the
- * count crosses the simulated network, which may be cut at any moment.
+ * A fake of live moves, in which a guest's whole memory is its count. The machines at both ends are the hypervisors'
+ * (hypervisor.ts); the count crosses the simulated network, which may be cut at any moment.
  *
  *   source        hello ─▶ waits MEMORY_MS, pauses the guest ─▶ count ─▶ done on `held`
  *   destination   ◀─ ready, when it has the machine of that attempt          ◀─ held
  *
- * When the channel closes before `held` the guest is at the source as it was. If the order allows it, most transfers are done with the count
- * still in flight, which the destination loads a little later; then the guest stays held whatever happens to the channel.
+ * When the channel closes before `held` the guest is at the source as it was. If the caller allows it, most transfers
+ * report success with the count still in flight, which the destination loads a little later; then the guest stays held
+ * whatever happens to the channel.
  */
 import type { MemoryProgress } from '../migration/move/source.ts'
 import type { GuestTransfer, SendOrder, Sent } from '../node/drivers/guest-transfer.ts'
@@ -19,18 +20,24 @@ import type { SimHypervisor } from './hypervisor.ts'
 import type { World } from './world.ts'
 
 const PROTOCOL = '/sim/guest/1'
-/** Most guests need some seconds; their peers and links fail meanwhile. */
+/**
+ * The time that sending a guest's memory takes. It is usually a few seconds, so that peers and links can fail
+ * meanwhile.
+ */
 const MEMORY_MS = { min: 50, max: 8_000 }
 /** The longest time that the destination takes to load the count. It varies, so that the offer arrives before or after the load. */
 const LOAD_MS_MAX = 40
 const EARLY_SHARE = 0.8
-/** Any memory would do. */
+/** The progress that every transfer reports. The figures are arbitrary. */
 const MEMORY: MemoryProgress = { wireBytes: 1_000, memoryBytes: 10_000, totalBytes: 10_000 }
 
-/** With it, a guest is never offered early. */
+/**
+ * A fake endpoint for a direct connection between the hypervisors. A direct transfer never reports success while the
+ * memory is still in flight.
+ */
 const DIRECT = { host: 'sim', port: 1, key: '0'.repeat(64) }
 
-/** Of a host and its guests, unless a test gives them another. */
+/** The CPU of every host and its guests, unless a test sets another CPU. */
 const CPU = { model: 'qemu64', vendor: 'sim', addressBits: 46, features: [] }
 
 type Message =
@@ -42,7 +49,10 @@ type Message =
 const encode = (message: Message): Uint8Array => Buffer.from(JSON.stringify(message))
 const decode = (frame: Uint8Array): Message => JSON.parse(Buffer.from(frame).toString()) as Message
 
-/** The late writes of each attempt take effect when its count arrives. Like the memory, they take no room on the link. */
+/**
+ * The disk writes that a guest made after its last capture, by move id. They are applied when the guest's count
+ * arrives. Like the memory, they use no bandwidth.
+ */
 const IN_FLIGHT = new WeakMap<World, Map<string, LateWrites>>()
 
 function inFlight(world: World): Map<string, LateWrites> {

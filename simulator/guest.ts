@@ -1,6 +1,6 @@
 /**
- * The guest of the simulator, twin of the tiny test guest. Its disk holds a counter in the second chunk, in the format
- * of test/guest/boot-sector.ts. The other chunks are noise that only copies of the image share.
+ * The guest of the simulator, a fake of the tiny test guest. Its disk holds a counter in the second chunk, in the
+ * format of test/guest/boot-sector.ts. The other chunks are noise that only copies of the image share.
  */
 import { hash } from 'node:crypto'
 import type { ChunkId } from '../protocols/ids.ts'
@@ -24,13 +24,13 @@ export type SimGuestImage = {
   readonly frames: ReadonlyMap<ChunkId, Uint8Array>
 }
 
-/** An image whose third and following `dataChunks` chunks are noise, and the rest zeros. */
+/** Builds an image with a counter in its second chunk, followed by `dataChunks` chunks of noise. The rest is zeros. */
 export function simGuestImage(options: {
   readonly seed: number
   readonly bytes: number
   readonly chunkBytes: number
   readonly dataChunks: number
-  /** Its guests run, and fail every check. */
+  /** Whether guests of this image fail every health check, although they run. */
   readonly isBroken?: boolean
 }): SimGuestImage {
   const { seed, bytes, chunkBytes, dataChunks } = options
@@ -55,7 +55,10 @@ export function simGuestImage(options: {
 
 const brokenContent = (bytes: number): Uint8Array => Buffer.alloc(bytes, 'broken')
 
-/** The mark is in the first chunk, so a disk keeps it through moves and recovery points. */
+/**
+ * Returns whether an image is marked as broken. The mark is in the first chunk, so a disk keeps it through moves and
+ * recovery points.
+ */
 export function isBrokenImage(manifest: Manifest): boolean {
   const first = chunkCount(manifest) > 0 ? chunkAt(manifest, 0) : undefined
   return first !== undefined && first === hash('sha256', brokenContent(manifest.chunkBytes))
@@ -68,14 +71,14 @@ export function counterContent(count: number, bytes: number): Uint8Array {
   return content
 }
 
-/** The counter in a chunk; 0 when it has none, as on a disk that no such guest made. */
+/** Returns the counter in a chunk, or 0 if the chunk has no counter because no simulated guest wrote it. */
 export function countOf(content: Uint8Array | undefined): number {
   if (content === undefined || content.length < MAGIC.length + 4) return 0
   const buffer = Buffer.from(content.buffer, content.byteOffset, content.length)
   return buffer.toString('latin1', 0, MAGIC.length) === MAGIC ? buffer.readUInt32LE(MAGIC.length) : 0
 }
 
-/** From one boot to the end, as counts. `to` is known once the session has ended. */
+/** One run of a guest, given as its counts at boot and at the end. `to` is known once the run has ended. */
 export type Session = { readonly from: number; to: number; off: boolean }
 
 /**

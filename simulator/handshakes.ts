@@ -1,8 +1,11 @@
-/** What it costs to open and close something between real peers, in IP bytes of both directions. */
+/** The cost of opening and closing connections and streams between real peers, in IP bytes of both directions. */
 
-/** TCP, TLS with both certificates, identify in both directions, and the streams that gossipsub and the DHT open to a new peer. */
+/**
+ * The cost of a new connection: TCP, TLS with both certificates, identify in both directions, and the streams that
+ * gossipsub and the DHT open to a new peer.
+ */
 export const CONNECTION_BYTES = 24_300
-/** The ticket, TCP and TLS of a bulk socket. */
+/** The cost of a new bulk socket: its ticket, and the TCP and TLS handshakes. */
 export const BULK_SOCKET_BYTES = 4_300
-/** Both ends name the protocol of a new stream. */
+/** The cost of a new stream, for which both ends send the protocol's name. */
 export const STREAM_OPENING_BYTES = 800

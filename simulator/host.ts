@@ -1,6 +1,6 @@
 /**
  * A simulated host: the state on its disks, which outlives its peer, and the peer that runs on it, if any. The peer is
- * the product's own (`Node`), on twins of its ports.
+ * the product's own (`Node`), on fakes of its ports.
  */
 import { wallTimeIn } from '../node/base/config/wall-time.ts'
 import type { MarkPort } from '../node/cluster/data-folder/binding.ts'
@@ -62,7 +62,7 @@ import { SimRouters } from './routers.ts'
 import { loadAtOnce } from './features.ts'
 import type { SimUpgrades } from './upgrades.ts'
 
-/** To write and sync a small file. */
+/** The time to write and sync the mark, which is a small file. */
 const MARK_MS = 3
 /** The CPU time that a peer needs before it gets to a timer or message: mostly little, and now and then much. */
 const WORK = { usualMs: 3, longMs: 200, longShare: 0.01 }
@@ -77,7 +77,7 @@ export type HostTerms = {
   readonly noVote?: boolean
   readonly uplink?: string
   readonly metered?: boolean
-  /** For an id that holds a real key. */
+  /** The keys for sealing secrets, for a host whose peer id contains a real key. */
   readonly sealing?: SealingKeys
 }
 
@@ -95,9 +95,9 @@ export class SimHost {
   /** Set once init or join has bound the host to a mesh. */
   identity: Identity | undefined
   node: Node | undefined
-  /** A real peer opens its control socket when it has started. */
+  /** Whether the peer has finished starting, which is when a real peer opens its control socket. */
   isServing = false
-  /** Of its configuration. */
+  /** The `signers` of the host's configuration. */
   readonly signers: string[] = []
   readonly devices: Record<string, string> = {}
   budget: { readonly bytes: number; readonly day: number } | undefined
@@ -119,26 +119,26 @@ export class SimHost {
   readonly #network: SimNetwork
   /** Image files on this host's file system, by path. */
   readonly #images: Map<string, SimGuestImage>
-  /** What runs its guests, as its peer tells others. */
+  /** The hypervisor and its version, as this host's peer reports them to other peers. */
   engine: Engine = { driver: 'sim', version: '10.0' }
-  /** What its guests can have; by default what the first release knew. */
+  /** The hardware and features that the host offers to guests. Undefined means those of the first release. */
   abilities: Abilities | undefined
   /** Bridges that exist, and that guests are not allowed to join. */
   closedBridges: readonly string[] = []
   /** Checks (node/drivers/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
-  /** Absent: its configuration has no `upgrade.signers`. */
+  /** The host's support for upgrades, or undefined if its configuration has no `upgrade.signers`. */
   upgrades: SimUpgrades | undefined
-  /** Of its hardware. */
+  /** The hardware checks that fail on this host. */
   failedChecks: FailedCheck[] = []
-  /** Called at each start of the peer. A test may add drivers. */
+  /** Builds the drivers at each start of the peer. A test may replace this function to add drivers. */
   driversOf = (qemu: Driver): Drivers => new Drivers({ qemu, container: simContainers(qemu) })
   journal: SimJournal
-  /** Of its clock, from the next start of its peer: 0.1 runs 10 % fast. */
+  /** The drift of the host's clock, which applies from the next start of its peer. With 0.1, the clock runs 10 % fast. */
   drift = 0
   /** Ports on which other programs of this host listen. */
   readonly listeners: Listener[] = []
-  /** The lines in which its peers have logged a bug. */
+  /** The log lines in which this host's peer has reported a bug. */
   readonly bugs: string[] = []
   /** A bug ends the simulation although the peer survives it, unless a test turns this off and reads `bugs` itself. */
   failsOnBug = true
@@ -160,7 +160,7 @@ export class SimHost {
   #lagMs: Life['lagMs']
   #mark: Position | undefined
   #boots = 1
-  /** Generations that were begun on this host by hand. */
+  /** The number of Raft generations that an operator has started on this host by a recovery or restore. */
   #generations = 0
 
   constructor(
@@ -191,7 +191,7 @@ export class SimHost {
     return this.node !== undefined
   }
 
-  /** Starts the peer, for the first time or on the state that its last life left. */
+  /** Starts the peer, for the first time or on the state that its previous process left. */
   start(done: () => void = () => {}): void {
     if (this.node !== undefined || this.identity === undefined) return
     if (this.upgrades?.startsPeer() === false) return
@@ -262,16 +262,16 @@ export class SimHost {
   }
 
   /**
-   * `raft recover` of a group, on the folder of a stopped peer: a new generation from its log. `here`: names of VMs of
-   * a replaced folder that an operator has confirmed. @throws GodwitError NOT_FOUND when the folder has no log of that
-   * group.
+   * Simulates `raft recover` on the folder of a stopped peer, which starts a new generation from the group's log. After
+   * `peer replace`, `here` names the VMs that an operator confirms to be on this host. @throws GodwitError NOT_FOUND
+   * when the folder has no log of that group.
    */
   recover(group: string, done: () => void, here: readonly string[] = []): void {
     const { log: remains, ...found } = newestLog(this.store, group)
     this.#begin(group, remains, { kind: 'recover', ...found }, here, done)
   }
 
-  /** `raft snapshot restore` of a file that `raft snapshot save` wrote on any host. */
+  /** Simulates `raft snapshot restore` of a file that `raft snapshot save` wrote on any host. */
   restoreGroup(bytes: Uint8Array, done: () => void): void {
     const file = decodeSnapshotFile(bytes, 'group.snap')
     const owner = recoverOwner(this.store, file.group)
@@ -291,7 +291,8 @@ export class SimHost {
     const { identity, store } = this
     if (this.node !== undefined || identity === undefined) throw new Error(`${this.terms.name} runs`)
     const around = { mesh: meshStateIn(store), wallMs: 1_800_000_000_000, ...terms }
-    // Numbered by turns and not by the time, so that a test that starts later finds the same numbers.
+    // The random stream is named by a counter and not by the time, so that a test that starts later gets the same
+    // random numbers.
     const turn = this.#generations++
     const dice = this.#world.random(`recover ${this.terms.name} ${group}${turn > 0 ? ` ${turn}` : ''}`)
     const { state } = remains.envelope
@@ -328,7 +329,7 @@ export class SimHost {
     this.store = new SimStore(this.#world, this.terms.name, backup)
   }
 
-  /** `peer replace`, on the folder of a stopped peer. */
+  /** Simulates `peer replace` on the folder of a stopped peer. */
   replace(done: () => void): void {
     const { identity } = this
     if (this.node !== undefined || identity === undefined) throw new Error(`${this.terms.name} runs`)
@@ -358,7 +359,10 @@ export class SimHost {
     this.#reopen('power')
   }
 
-  /** Its peer, its guests and its copies stand still, and its clock goes on. @returns What wakes it. */
+  /**
+   * Suspends the host: its peer, guests and synchronous copies freeze while its clock keeps running. @returns A
+   * function that wakes the host.
+   */
   suspend(): () => void {
     const { hypervisor, pairing, peer } = this
     const set = (isAsleep: boolean): void => {
@@ -374,7 +378,10 @@ export class SimHost {
     }
   }
 
-  /** Its peers handle timers and messages late, as with one core shared among `factor`. @returns What ends that. */
+  /**
+   * Makes the peer handle timers and messages late, as if `factor` processes shared one core. @returns A function that
+   * restores the normal speed.
+   */
   slow(factor: number): () => void {
     const dice = this.#world.random(`slow ${this.terms.name} ${this.#world.nowMs}`)
     const set = (lagMs: Life['lagMs']): void => {
@@ -386,7 +393,7 @@ export class SimHost {
     return () => set(undefined)
   }
 
-  /** Its data folder has no room, also after restarts. @returns What makes room. */
+  /** Fills the disk of the data folder, which stays full across restarts. @returns A function that frees the space. */
   fillDisk(): () => void {
     this.#setFull(true)
     return () => this.#setFull(false)
@@ -398,18 +405,21 @@ export class SimHost {
     for (const each of [this.disks.shelf, this.pairing]) each.isFull = isFull
   }
 
-  /** Reboots without the file system that has its disks, kept copies and synchronous copies. @returns What reboots with it. */
+  /**
+   * Reboots without the file system that has the disks, kept copies and synchronous copies. @returns A function that
+   * reboots with that file system mounted.
+   */
   unmountDisks(): () => void {
     const mounts = this.#reboot('without', () => [this.disks.unmount(), this.pairing.unmount()])
     return () => this.#reboot('with', () => mounts.forEach((mount) => mount()))
   }
 
-  /** Reboots without its pool. @returns What mounts that while the peer runs. */
+  /** Reboots without the host's pool. @returns A function that mounts the pool while the peer runs. */
   unmountPool(): () => void {
     return this.#reboot('without', () => this.disks.unmountPool(), 'pool')
   }
 
-  /** An operator deletes `disks.id`, and reboots. */
+  /** Simulates an operator who accepts the current disks folder by deleting `disks.id` and rebooting. */
   acceptDisks(): void {
     this.#reboot('with', () => this.disks.acceptFolder())
   }
@@ -487,7 +497,7 @@ export class SimHost {
       power: this.power.port(life),
       upgrades: this.upgrades?.portOf(life),
       routers: this.routers.port(clock, this.terms.id, this.tunnels),
-      // Simulated work is quick, and a simulated guest ends in a moment.
+      // The host reports a low slowness factor, because simulated work is quick and a simulated guest ends in a moment.
       watchSlowness: () => () => 0.1,
       vitals: () => ({
         residentBytes: 0,
@@ -513,7 +523,10 @@ export class SimHost {
     return { machine: this.terms.name, product: '', fileSystem: '', folder: '' }
   }
 
-  /** A disk of its own, which the faults of the store's disk do not affect. */
+  /**
+   * Returns the port for the mark outside the data folder. The mark is on a separate disk, which faults of the store's
+   * disk do not affect.
+   */
   #outside(life: Life): MarkPort {
     return {
       found: this.#found(),

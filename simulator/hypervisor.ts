@@ -1,5 +1,5 @@
 /**
- * Twin of the hypervisor. Guests count up every COUNT_MS, and the count is on their disk before their serial port
+ * A fake of the hypervisor. Guests count up every COUNT_MS, and the count is on their disk before their serial port
  * shows it. They outlive the peer, as under a keeper, and end with the host's power. Counts are computed when read, so
  * a running guest costs no events. A guest that moves while it runs (guest-transfer.ts) is `held` in between: its count
  * stands still.
@@ -28,7 +28,7 @@ import type { Plugs } from '../node/vm/plugging.ts'
 import { diskIn, slotted } from '../node/vm/disk-slots.ts'
 
 export const COUNT_MS = 100
-/** Sessions whose lines the serial log still has. The port keeps 64 KiB. */
+/** The number of a guest's runs whose lines the serial log keeps. The real serial log keeps 64 KiB. */
 const SESSIONS_MAX = 16
 /** The most lines that fit into 64 KiB, at 32 bytes each. */
 const LINES_MAX = 2_048
@@ -39,10 +39,11 @@ type Ms = { readonly min: number; readonly max: number }
 
 export type SimTimes = {
   /**
-   * From the call to a process, which counts as running. At most what `inspect` takes, so that `inspect` misses none.
+   * The time from `start` until the guest's process exists and counts as running. It must not exceed the time of
+   * `inspect`, so that `inspect` misses no guest.
    */
   readonly spawnMs: Ms
-  /** From the process to the first count. */
+  /** The time from the start of the guest's process to its first count. */
   readonly bootMs: Ms
   readonly powerOffMs: Ms
   readonly killMs: Ms
@@ -62,23 +63,32 @@ type Stall = 'copy' | 'fence' | 'suspend'
 type Guest = {
   machine: MachineConfig
   readonly pid: number
-  /** `awaiting`: a machine without memory, which the peer that started it has to fill. */
+  /**
+   * The guest's state. An `awaiting` guest is the destination of a live move, whose memory the peer that started it has
+   * yet to load.
+   */
   state: 'spawning' | 'running' | 'awaiting' | 'held'
-  /** The attempt with which it came here. */
+  /** The id of the move by which the guest arrived, until the guest is woken. */
   arrived: string | undefined
-  /** When it begins to count. */
+  /** The time at which the guest begins to count. */
   bootedMs: number
-  /** The count on its disk when it booted. */
+  /** The count that was on the guest's disk when the guest booted. */
   base: number
   hangs: boolean
-  /** Since when it is paused. */
+  /** The time since which the guest has been paused. */
   pausedMs: number | undefined
-  /** Why it is paused, or was before it was held. */
+  /** The reason why the guest is paused, or was paused before a move held it. */
   paused: KeptPause | undefined
-  /** What keeps it from counting besides a pause, and since when: a copy that takes no write, a fence, which freezes it, or its host's suspend. */
+  /**
+   * The causes, other than a pause, that have stopped the guest since `stalledMs`: a synchronous copy that accepts no
+   * writes, a fence, or a suspend of the host.
+   */
   readonly stalls: Set<Stall>
   stalledMs: number | undefined
-  /** The life of the peer that started or found it. A later life learns of its end by `inspect`. */
+  /**
+   * The number of the peer process that started or found the guest. A later process learns of the guest's end through
+   * `inspect`.
+   */
   knownTo: number
   readonly onEnd: (() => void)[]
   /** The callbacks of writes that the guest has not yet seen complete. */
@@ -92,16 +102,16 @@ type Host = {
   readonly epochs: Map<VmId, Epoch>
   /** VMs whose machines have left files here, such as logs. */
   readonly folders: Set<VmId>
-  /** What was reported to no life of the peer. */
+  /** The events that have not been reported to any peer process yet. */
   readonly untold: MachineEvent[]
-  /** The newest life of the peer, and its listener while it lives. */
+  /** The number of the newest peer process. `listener` receives that process's events while it runs. */
   life: number
   listener: ((event: MachineEvent) => void) | undefined
   pids: number
   readonly onEnd: ((vm: VmId, why: Ended['why']) => void)[]
   /** Passes a guest's writes on to its synchronous copy, or stalls the guest. */
   mirror: (vm: VmId) => void
-  /** Why this host cannot give a guest what its spec asks for. */
+  /** Returns the reason why this host cannot give a guest what its spec asks for, if there is a reason. */
   whyUnfit: (machine: MachineConfig) => string | undefined
 }
 
@@ -184,7 +194,8 @@ export class SimHypervisor implements Guests {
     this.#host.epochs.set(vm, epoch)
     this.#disks.countOn(vm, countingSlot(machine.spec))
     this.#disks.hold(vm, () => this.#flush(guest))
-    // The keeper continues whatever happens to the peer. Only the answer needs the peer.
+    // The guest boots even if the peer crashes meanwhile, as it would under a real keeper. Only the answer needs the
+    // peer.
     this.#world.after(this.#ms(this.#times.spawnMs), () => {
       if (this.#host.guests.get(vm) !== guest) return this.#fail(done, gone(name))
       this.#boot(guest)
@@ -245,7 +256,7 @@ export class SimHypervisor implements Guests {
     guest.onEnd.push(() => answer(ok(undefined)))
     if (guest.state !== 'held') this.#continue(guest)
     if (guest.hangs || guest.state === 'held') return
-    // A power button that was pressed during boot is pressed again.
+    // A booting guest shuts down after its boot, because the real driver keeps pressing the power button.
     const boots = guest.state === 'spawning' ? this.#times.bootMs.max : guest.bootedMs - this.#world.nowMs
     this.#world.after(Math.max(0, boots) + this.#ms(this.#times.powerOffMs), () => {
       if (this.#host.guests.get(vm) === guest && !guest.hangs) this.#end(guest, 'shutdown')
@@ -335,10 +346,10 @@ export class SimHypervisor implements Guests {
     if (why !== undefined) throw new GodwitError({ code: 'HYPERVISOR', vm: machine.name, why })
   }
 
-  // For programs in guests
+  // Methods for programs that run in guests
 
   /**
-   * A synced write of one chunk, which is filled up with zeros. A write that is never acknowledged may still be on the disk.
+   * Writes and syncs one chunk, padded with zeros. A write that is never acknowledged may still be on the disk.
    * @returns False if the guest does not run now, or cannot write there. Nothing is written then.
    */
   write(vm: VmId, slot: number, chunk: number, content: Uint8Array, acknowledged: () => void): boolean {
@@ -356,7 +367,7 @@ export class SimHypervisor implements Guests {
     return true
   }
 
-  /** Undefined without a guest, or if it has no such disk or chunk. */
+  /** Reads a chunk as the guest sees it. Returns undefined if there is no such guest, disk or chunk. */
   read(vm: VmId, slot: number, chunk: number): Uint8Array | undefined {
     const disk = this.#diskOf(vm, slot)
     return disk && contentAt(disk, chunk)
@@ -368,7 +379,7 @@ export class SimHypervisor implements Guests {
     return diskIn(guest.machine.spec, slot) && this.#disks.shelf.vms.get(vm)?.[slot]
   }
 
-  /** A guest that is stalled or paused sees its writes complete only when it runs again. */
+  /** Acknowledges a guest's pending writes. A stalled or paused guest sees its writes complete only when it runs again. */
   #acknowledge(guest: Guest): void {
     if (guest.unacknowledged.length === 0) return
     this.#world.after(0, () => {
@@ -377,9 +388,12 @@ export class SimHypervisor implements Guests {
     })
   }
 
-  // For guests that move while they run (guest-transfer.ts)
+  // Methods for live moves (guest-transfer.ts)
 
-  /** Starts a machine that waits for a count. An earlier one that was never woken ends. */
+  /**
+   * Starts a machine that waits for the memory of a moving guest. A machine from an earlier attempt that was never
+   * woken is killed.
+   */
   receive(machine: MachineConfig, m: string, done: Done<void>): void {
     this.#later(this.#times.spawnMs, done, () => {
       const earlier = this.#host.guests.get(machine.vm)
@@ -401,7 +415,10 @@ export class SimHypervisor implements Guests {
     return this.#disks.writesSince(vm, images)
   }
 
-  /** The count and the last writes of the guest are here, also on its disks. @returns Whether a machine waited for it. */
+  /**
+   * Loads an arriving guest's count and last disk writes, and holds the guest. @returns Whether a machine was waiting
+   * for the guest.
+   */
   load(vm: VmId, m: string, count: number, late: LateWrites): boolean {
     const guest = this.#host.guests.get(vm)
     if (guest === undefined || !this.awaits(vm, m)) return false
@@ -413,7 +430,7 @@ export class SimHypervisor implements Guests {
     return true
   }
 
-  /** Stops the guest's processors, for its move. @returns Its count; undefined when it does not run. */
+  /** Stops the guest's CPUs for its move. @returns The guest's count, or undefined if the guest is not running. */
   hold(vm: VmId): number | undefined {
     const guest = this.#host.guests.get(vm)
     if (this.#dead || guest?.state !== 'running') return undefined
@@ -424,7 +441,10 @@ export class SimHypervisor implements Guests {
     return this.#count(guest)
   }
 
-  /** The destination holds the guest as well, or it is here as it was before. */
+  /**
+   * Ends a transfer at the source. With `isHeld`, the guest stays held because the destination has it too. Otherwise
+   * the guest returns to its earlier state.
+   */
   settle(vm: VmId, isHeld: boolean): void {
     const guest = this.#host.guests.get(vm)
     if (this.#dead || guest?.state !== 'held') return
@@ -458,7 +478,7 @@ export class SimHypervisor implements Guests {
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
-  /** The guest goes on counting from where it has stopped. */
+  /** Applies a change to a guest's pause or stall, such that the guest continues counting from where it stopped. */
   #keepingCount(guest: Guest, change: () => void): void {
     const beforeMs = this.#countedMs(guest)
     change()
@@ -466,7 +486,7 @@ export class SimHypervisor implements Guests {
     this.#acknowledge(guest)
   }
 
-  // For synchronous copies (pairing.ts)
+  // Methods for synchronous copies (pairing.ts)
 
   stall(vm: VmId, by: Stall, isStalled: boolean): void {
     const guest = this.#host.guests.get(vm)
@@ -486,7 +506,7 @@ export class SimHypervisor implements Guests {
     return this.#host.guests.get(vm)?.stalls.has('fence') === true
   }
 
-  /** Whether this life of the peer has started or found the guest. */
+  /** Returns whether the current peer process has started or found the guest. */
   knows(vm: VmId): boolean {
     return this.#host.guests.get(vm)?.knownTo === this.#life
   }
@@ -529,7 +549,7 @@ export class SimHypervisor implements Guests {
     })
   }
 
-  // For checkers and faults
+  // Methods for checkers and fault injection
 
   /** The guests whose processes run now, whatever the peers believe. */
   runningGuests(): RunningGuest[] {
@@ -577,7 +597,7 @@ export class SimHypervisor implements Guests {
     for (const guest of this.#host.guests.values()) this.#end(guest, 'killed')
   }
 
-  /** The same host in the next life of its peer. */
+  /** Returns the same host's hypervisor for the peer's next process. */
   reopen(disks: SimDisks): SimHypervisor {
     this.crash()
     return new SimHypervisor(this.#world, this.#name, disks, { times: this.#times, found: this })
@@ -603,7 +623,7 @@ export class SimHypervisor implements Guests {
     for (const run of [...this.#host.onEnd, ...guest.onEnd]) run(vm, why)
   }
 
-  /** Its count is on its disk, and in its log. */
+  /** Writes the guest's final count to its disk and its serial log. */
   #stopCounting(guest: Guest, off: boolean): void {
     const { vm } = guest.machine
     const count = this.#count(guest)
@@ -612,7 +632,7 @@ export class SimHypervisor implements Guests {
     this.#flush(guest)
   }
 
-  /** Its disk has what its log has. */
+  /** Writes the guest's current count to its disk, so that the disk matches the serial log. */
   #flush(guest: Guest): void {
     const { vm } = guest.machine
     const count = this.#count(guest)
@@ -621,7 +641,10 @@ export class SimHypervisor implements Guests {
       this.#disks.writeChunk(vm, COUNTER_CHUNK, counterContent(count, bytes))
   }
 
-  /** Reports to the present life of the peer if it knows the guest, else to the life that calls `inspect` next. */
+  /**
+   * Reports an event to the current peer process if that process knows the guest, and otherwise to the next caller of
+   * `inspect`.
+   */
   #tell(guest: Guest, event: MachineEvent): void {
     if (this.#host.listener !== undefined && guest.knownTo === this.#host.life) this.#host.listener(event)
     else this.#host.untold.push(event)
@@ -679,6 +702,9 @@ const gone = (vm: string): GodwitError =>
 const illegal = (vm: string, wanted: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted })
 
-/** A container never writes to its image. */
+/**
+ * Returns the slot of the disk to which a guest writes its counter. For a container it is not slot 0, because a
+ * container never writes to its image.
+ */
 const countingSlot = (spec: VmSpec): number =>
   isContainer(spec) ? (slotted(spec).find(({ mount }) => mount !== undefined)?.slot ?? CHANGES_SLOT) : 0

@@ -1,4 +1,4 @@
-/** Twin of the image files that hosts import and export. All hosts see the same files. */
+/** A fake of the image files that hosts import and export. All hosts see the same files. */
 import { type Routine, Runner, waitFor } from '../node/base/routine.ts'
 import type { ImageFiles } from '../node/drivers/image-files.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
@@ -8,7 +8,7 @@ import { chunkIds, type Stores } from './disks.ts'
 import type { SimGuestImage } from './guest.ts'
 import type { World } from './world.ts'
 
-/** @param files By path. */
+/** @param files The image files, keyed by path. */
 export function simImageFiles(world: World, files: Map<string, SimGuestImage>, stores: Stores): ImageFiles {
   const runner = new Runner(world.clock())
   return {
@@ -49,7 +49,7 @@ export function* readImage({ chunks, manifests }: Stores, image: ImageId): Routi
   return { manifest, frames }
 }
 
-/** Returns when the image is synced. */
+/** Stores an image's chunks and manifest, and returns once they are synced. */
 export function* storeImage({ chunks, manifests }: Stores, { frames, manifest }: SimGuestImage): Routine {
   const last = chunkCount(manifest) - 1
   const lengthOf = (id: ChunkId): number =>

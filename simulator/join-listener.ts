@@ -1,4 +1,7 @@
-/** Twin of the join listener on virtual time: a new peer knocks at an address, and is heard while the join listener is open. */
+/**
+ * A fake of the join listener on virtual time. A new peer sends its request to another peer, which answers only while
+ * its join listener is open.
+ */
 import type { PeerId } from '../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../protocols/join/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
@@ -38,7 +41,7 @@ export class SimJoinListener implements JoinListener {
     return [`/ip4/10.${site.index & 255}.${index >> 8}.${index & 255}/tcp/4711/p2p/${peer}`]
   }
 
-  /** The side of the new peer: knocks at the join listener of `to`. A closed join listener does not answer. */
+  /** Sends a new peer's join request to the join listener of `to`. A closed join listener does not answer. */
   knock(to: PeerId, hello: JoinHello, timeoutMs: number, done: Done<JoinWelcome>): void {
     const { clock } = this.#life
     let over = false

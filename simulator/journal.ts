@@ -1,6 +1,6 @@
 /**
- * Twin of the journal on virtual time. Nothing is synced: a crash loses a tail that the seed chooses, of the last
- * second.
+ * A fake of the journal on virtual time. Nothing is synced, so a crash loses a random number of the entries from the
+ * last second.
  */
 import type { JournalHead } from '../protocols/journal/messages.ts'
 import { JOURNAL_TAIL_MAX } from '../protocols/limits.ts'
@@ -14,7 +14,7 @@ import {
 } from '../storage/journal.ts'
 import type { World } from './world.ts'
 
-/** An older entry survives a crash. */
+/** The age from which a journal entry is sure to survive a crash. */
 const VOLATILE_MS = 1_000
 const READ_MS = 1
 
@@ -52,7 +52,7 @@ export class SimJournal implements Journal {
     })
   }
 
-  /** Simulated peers keep no copies. */
+  /** Returns no page, because simulated peers keep no copies of each other's journals. */
   page(_position: unknown, done: Done<Uint8Array | undefined>): void {
     this.#world.after(READ_MS, () => done(ok(undefined)))
   }
@@ -73,7 +73,7 @@ export class SimJournal implements Journal {
     this.#kept.length = sure + dice.below(this.#kept.length - sure + 1)
   }
 
-  /** The same disk in the next life of its host. Nothing is lost without a crash. */
+  /** Returns the journal as the peer finds it after a restart. Nothing is lost unless `crash` was called. */
   reopen(): SimJournal {
     this.#dead = true
     return new SimJournal(this.#world, this.#name, this.#kept)

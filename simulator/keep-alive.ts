@@ -1,6 +1,6 @@
 /**
- * Twin of protocols/libp2p/round-trips.ts, for connections between sites. Pings count as traffic, but are no events: in a mesh that is
- * not quiet there would be more of them than of all others.
+ * A fake of protocols/libp2p/round-trips.ts, for connections between sites. Pings count as traffic but are not
+ * simulated as events, because in a mesh that is not quiet they would outnumber all other events.
  */
 import type { PeerId } from '../protocols/ids.ts'
 import { dueOf, heard, type Need } from '../protocols/keep-alive.ts'
@@ -8,7 +8,7 @@ import { PROTOCOL as DELAY } from '../protocols/rate/messages.ts'
 import type { Connection, End } from './connection.ts'
 import type { SimNetwork } from './network.ts'
 
-/** Question, answer and its acknowledgement. */
+/** The bytes of one ping: the request, the answer and the answer's TCP acknowledgement. */
 export const PING_BYTES = 264
 
 /** Pings or closes the connections of one peer that are due. */

@@ -1,4 +1,4 @@
-/** What the kinds of simulation have in common. There are three: whole peers, the chain, and the Raft cores alone. */
+/** The types that all kinds of simulation share, such as whole peers, the chain, and the Raft cores alone. */
 
 /** The seeds to run. */
 export type Range = {
@@ -11,10 +11,16 @@ export type Range = {
 /** The part of a seed's report that every kind has. */
 export type Report = { readonly seed: number; readonly ok: boolean; readonly hash: string }
 
-/** A kind of simulation: how to run one seed, sum up many, and print both. `Ran` is a promise if it types real command lines. */
+/**
+ * A kind of simulation: how to run one seed, sum up many, and print both. `Ran` is a promise if the simulation types
+ * real command lines.
+ */
 export type Kind<Job, Seed extends Report, Total, Ran = Seed> = {
   readonly name: string
-  /** @param cpuMs CPU time of this thread so far. A simulation has no clock of its own. */
+  /**
+   * Runs one seed. @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads no real clock
+   * itself.
+   */
   run(job: Job, seed: number, cpuMs: () => number): Ran
   total(job: Job, reports: readonly Seed[], wallMs: number): Total
   seedText(report: Seed): string

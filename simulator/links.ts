@@ -39,7 +39,7 @@ type Link = {
   bytesPerMs: number
   freeAtMs: number
   framesFreeAtMs: number
-  /** Sent, or waiting to be. */
+  /** The total bytes that were sent or are waiting to be sent. */
   bytes: number
 }
 type Site = {
@@ -47,28 +47,37 @@ type Site = {
   readonly index: number
   readonly up: Link
   readonly down: Link
-  /** Arrived from other sites. */
+  /** The bytes that have arrived from other sites. */
   receivedBytes: number
   readonly ports: Port[]
-  /** Nothing enters or leaves. */
+  /** Whether the site is cut off from all other sites. */
   cut: boolean
 }
-/** A line that several sites share has failed: its sites do not reach others; with `alone`, not each other either. */
+/**
+ * A failed uplink that several sites share. These sites reach no other site, and with `alone` they do not reach each
+ * other either.
+ */
 type FailedLine = { readonly sites: ReadonlySet<Site>; readonly alone: boolean }
-/** Where a peer is connected. */
+/** The switch port to which a peer is connected. */
 export type Port = {
   readonly peer: PeerId
   readonly index: number
   readonly site: Site
   readonly link: Link
-  /** Sent to other sites and received from them. */
+  /** The bytes that the peer has sent to other sites and received from them. */
   readonly bytes: ByPurpose
 }
 
-/** What bulk bytes ahead can delay a frame: the buffer of a router. Fair queueing between connections does the rest. */
+/**
+ * The longest delay that queued bulk data adds to a frame, which models a router's buffer. Fair queueing between
+ * connections prevents longer delays.
+ */
 const BUFFER_MS = 100
 const PACKET_BYTES = 1_400
-/** Headers of IP and TCP, of each packet and of its acknowledgement. They count as traffic; the time they take does not matter. */
+/**
+ * The size of the IP and TCP headers of each packet and of its acknowledgement. They count as traffic, but take no
+ * time.
+ */
 export const PACKET_HEADERS_BYTES = 52
 /** Linux's minimum retransmission timeout. */
 const RETRANSMIT_MS_MIN = 200
@@ -121,7 +130,7 @@ export class Links {
     return port
   }
 
-  /** When the last byte that leaves `from` now arrives at `to`; undefined when it is lost. */
+  /** Sends bytes now, and returns the time at which the last byte arrives at `to`, or undefined if the frame is lost. */
   dueMs(from: Port, to: Port, bytes: number, bulk: boolean, purpose: Purpose): number | undefined {
     const { nowMs } = this.#world
     const latency = this.#jittered(from, to)
@@ -137,14 +146,14 @@ export class Links {
     return this.#options.drops && !bulk ? undefined : due + retransmitMs(latency)
   }
 
-  /** Counts bytes that are no events and take no time, half of them in each direction. */
+  /** Counts traffic that is not simulated as events and takes no time, half of it in each direction. */
   charge(a: Port, b: Port, bytes: number, purpose: Purpose): void {
     if (a.site === b.site) return
     chargeBothWays(a, bytes, purpose)
     chargeBothWays(b, bytes, purpose)
   }
 
-  /** One way, without jitter and queues. */
+  /** Returns the one-way latency, without jitter and queues. */
   latencyMs(from: Port, to: Port): number {
     if (from.site === to.site) return this.#options.lanMs
     const key = both(from.site, to.site)
@@ -152,14 +161,15 @@ export class Links {
     if (ms === undefined) {
       const { min, max } = this.#options.wanMs
       const names = [from.site.name, to.site.name].toSorted().join(' ')
-      // Dice of its own for each pair, so that its latency does not depend on which pair is asked for first.
+      // Each pair of sites has its own random stream, so that its latency does not depend on which pair is asked for
+      // first.
       ms = min + (max - min) * this.#world.random(`latency ${names}`)()
       this.#latencies.set(key, ms)
     }
     return ms
   }
 
-  /** One way of a small frame, as `dueMs` draws it on links that are idle. */
+  /** Returns a random one-way delay for a small frame, as `dueMs` computes it on idle links. */
   drawMs(from: Port, to: Port): number {
     const latency = this.#jittered(from, to)
     return from.site !== to.site && this.#isLost(from, to, 1) ? latency + retransmitMs(latency) : latency
@@ -174,7 +184,7 @@ export class Links {
     return loss > 0 && this.#random.chance(Math.min(1, loss * Math.ceil(bytes / PACKET_BYTES)))
   }
 
-  /** With jitter, without queues. */
+  /** Returns the mean round-trip time, with jitter but without queues. */
   meanRoundTripMs(a: Port, b: Port): number {
     return 2 * this.latencyMs(a, b) * (1 + this.#options.jitter / 2)
   }
@@ -194,14 +204,14 @@ export class Links {
     down.bytesPerMs = downMbit * 125
   }
 
-  /** What has passed the uplink of a site so far, without what waits in its queues. */
+  /** Returns the bytes that have passed a site's uplink so far, excluding bytes that wait in its queues. */
   carried(site: string): { readonly upBytes: number; readonly downBytes: number } {
     const { up, receivedBytes } = this.#site(site)
     const waitingMs = Math.max(0, up.freeAtMs - this.#world.nowMs)
     return { upBytes: up.bytes - waitingMs * up.bytesPerMs, downBytes: receivedBytes }
   }
 
-  /** What a peer has sent to other sites and received from them so far, in all its lives. */
+  /** Returns the bytes that a peer has exchanged with other sites so far, across all its restarts. */
   exchanged(port: Port): ByPurpose {
     return { ...port.bytes }
   }

@@ -1,16 +1,17 @@
 /**
- * How long a lookup in the DHT takes, walked as kad-dht walks it (`npm run calibrate`). It asks the closest peers that it knows, all at
- * once. Each names the closest that it knows; those that are closer than it, and would be among the closest that have answered, are asked as
- * well, after a dial if they are strangers. The walk is computed when it starts, and sends no bytes.
+ * Computes how long a DHT lookup takes, by walking the peers as kad-dht does (`npm run calibrate`). The asker queries
+ * the closest peers that it knows, all at once. Each responder names the closest peers that it knows. A named peer is
+ * queried too if it is closer than the responder and would be among the closest peers that have answered. A peer
+ * without a connection is dialled first. The walk is computed when it starts, and sends no bytes.
  */
 import type { PeerId } from '../protocols/ids.ts'
 import { hashOf, weightOf } from '../protocols/rendezvous.ts'
 import { HANDSHAKE_ROUND_TRIPS } from './connection.ts'
 import type { SimNetwork, SimPeer } from './network.ts'
 
-/** Kademlia's k: peers that are asked first, that an answer names, and that hold the records of a key. */
+/** Kademlia's k: the number of peers that are asked first, that an answer names, and that hold the records of a key. */
 const CLOSEST = 20
-/** One agrees on the protocol, one carries the question. */
+/** The round trips of a query: one negotiates the protocol, and one carries the request. */
 const ASK_ROUND_TRIPS = 2
 
 type Answer = { readonly from: SimPeer; readonly atMs: number }
@@ -24,18 +25,21 @@ export class Lookups {
     this.#network = network
   }
 
-  /** Until the first peer that holds the records of the key has answered. */
+  /** Returns the time until the first peer that holds the key's records has answered. */
   firstRecordMs(asker: PeerId, key: string): number {
     const holders = closest(this.#living(this.#network.component(asker)), key)
     return holders.some(({ id }) => id === asker) ? 0 : this.#walk(asker, key, holders)
   }
 
-  /** Until all have answered. */
+  /** Returns the time until all queried peers have answered. */
   wholeMs(asker: PeerId, key: string): number {
     return this.#walk(asker, key, [])
   }
 
-  /** @param enough The answer of one of them ends it. @returns When it ends. */
+  /**
+   * Simulates a lookup. @param enough An answer from any of these peers ends the lookup. @returns The lookup's
+   * duration.
+   */
   #walk(id: PeerId, key: string, enough: readonly SimPeer[]): number {
     const asker = this.#network.peer(id)
     if (asker === undefined) return 0

@@ -1,4 +1,7 @@
-/** What a run has to reach, so that it has met the effects of merges (disks.ts). Each moment tells whether a host has reached it. */
+/**
+ * The situations that a run must reach to cover the effects of disk merges (disks.ts). Each row tests whether a host
+ * has reached its situation.
+ */
 import type { SimHost } from './host.ts'
 
 const MOMENTS: Readonly<Record<string, (host: SimHost) => boolean>> = {

@@ -1,4 +1,4 @@
-/** Twin of the meter: the bytes that a peer has exchanged with other sites since its start. */
+/** A fake of the traffic meter, which counts the bytes that a peer has exchanged with other sites since its start. */
 import { type ByPurpose, byPurpose, type Meter } from '../protocols/traffic.ts'
 import type { Links, Port } from './links.ts'
 

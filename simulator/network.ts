@@ -1,6 +1,7 @@
 /**
  * A simulated network: peers in sites; connections that are dialled, carry frames and end; cuts and healings.
- * `SimNetwork.join` gives a peer the twins of its network ports. Everything runs on the world's time and dice.
+ * `SimNetwork.join` gives a peer the fakes of its network ports. Everything runs on the world's virtual time and seeded
+ * randomness.
  */
 import type { PeerId } from '../protocols/ids.ts'
 import { DIAL_MS_MAX } from '../protocols/limits.ts'
@@ -23,7 +24,7 @@ export type NetworkOptions = LinkOptions & {
   readonly keep: boolean
 }
 
-/** One life of a peer on the network. */
+/** One peer process on the network, with its network ports. */
 export type SimPeer = {
   readonly id: PeerId
   readonly site: string
@@ -36,7 +37,7 @@ export type SimPeer = {
   readonly joinListener: SimJoinListener
 }
 
-/** When a SYN without an answer is sent again (Linux). */
+/** The times at which Linux sends a SYN until it gets an answer. */
 const SYN_MS = [0, 1_000, 3_000]
 /** How often the network adds its state to the event hash. */
 const DIGEST_MS = 1_000
@@ -50,9 +51,12 @@ export class SimNetwork {
   readonly records: Records
   /** Delivered frames and bytes, and how often a peer was blamed for a frame. */
   readonly counts = { frames: 0, bytes: 0, blames: 0 }
-  /** While true, one failed dial makes a peer wait its longest time between dials. A cut of seconds then ends like one of hours. */
+  /**
+   * If set, one failed dial takes a peer to its longest backoff between dials. Peers then recover from a cut of seconds
+   * as they would from a cut of hours.
+   */
   isCutLong = false
-  /** For what passes between hosts without their peers. */
+  /** The network for traffic that passes directly between hosts, not through their peers. */
   readonly lan: Lan = { hosts: new Map(), reaches: (a, b) => this.#hostsReach(a, b) }
   readonly tunnels = new Map<PeerId, SimTunnelDevices>()
   readonly #peers = new Map<PeerId, SimPeer>()
@@ -74,7 +78,10 @@ export class SimNetwork {
     world.after(DIGEST_MS, () => this.#recordDigest())
   }
 
-  /** Connects a peer, for the first time or after a crash: a new life without connections. */
+  /**
+   * Attaches a new peer process to the network, for the first time or after a crash. The process has no connections
+   * yet.
+   */
   join(id: PeerId, site: string, clock: ClockFaults = {}): SimPeer {
     if (this.#peers.get(id)?.life.alive) throw new Error(`${id} runs already`)
     this.#dark.delete(id)
@@ -91,13 +98,16 @@ export class SimNetwork {
     return peer
   }
 
-  /** The present life of a peer, if any. */
+  /** Returns the running process of a peer, if there is one. */
   peer(id: PeerId): SimPeer | undefined {
     const peer = this.#peers.get(id)
     return peer?.life.alive ? peer : undefined
   }
 
-  /** Ends a peer's process: killed, its host closes the connections; without power, its host is silent. */
+  /**
+   * Ends a peer's process. If the process is killed, its host closes the connections. After a power cut, the host is
+   * silent.
+   */
   crash(id: PeerId, how: 'killed' | 'power'): void {
     const peer = this.peer(id)
     if (peer === undefined) return
@@ -119,7 +129,7 @@ export class SimNetwork {
     this.#look()
   }
 
-  /** A line that these sites share fails: see Links. */
+  /** Cuts an uplink that these sites share. With `alone`, the sites cannot reach each other either. */
   cutLine(name: string, sites: readonly string[], alone: boolean): void {
     this.world.record(`net cut line ${name}`)
     this.links.cutLine(name, sites, alone)

@@ -1,4 +1,7 @@
-/** Twin of the BitTorrent gateway (migration/torrent/gateway.ts): a simulated world has no peers outside its mesh. */
+/**
+ * A fake of the BitTorrent gateway (migration/torrent/gateway.ts). It refuses all transfers, because a simulated world
+ * has no peers outside its mesh.
+ */
 import type { Gateway } from '../migration/torrent/gateway.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'

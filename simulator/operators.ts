@@ -26,7 +26,7 @@ const OPEN = new Set<Failure['code']>([
 ])
 const POLL_MS = 250
 
-/** Every VM on which the leader of its site agrees, by name. */
+/** Every VM in the committed state of its site's leader, by name. */
 type AgreedVms = ReadonlyMap<string, AgreedVm>
 type AgreedVm = { readonly id: string; readonly site: string; readonly host: string; readonly wanted: string }
 
@@ -56,7 +56,8 @@ export class Operators {
   }
 
   /**
-   * The VMs on which the leaders of all sites agree. A VM in the logs of two sites is at the one with the newer home.
+   * Returns the VMs in the committed states of all site leaders. If the logs of two sites have a VM, the record with
+   * the newer home epoch counts.
    */
   agreed(): AgreedVms {
     const all = new Map<string, AgreedVm & { home: number }>()
@@ -113,8 +114,8 @@ export class Operators {
   }
 
   /**
-   * In a site that is cut off: stops, starts and moves VMs inside the site, and asks for a move to another one, which
-   * must be refused soon.
+   * Works in a site that is cut off. It stops, starts and moves VMs inside the site, and asks for a move to another
+   * site, which must be refused quickly.
    */
   workAlone(site: string): void {
     const here = [...this.agreed()].filter(([, vm]) => vm.site === site)
@@ -173,7 +174,7 @@ export class Operators {
     this.#want(site, name, vm.wanted === 'running' ? 'stopped' : 'running', () => {})
   }
 
-  /** Deletes the VM where it is, if it exists. */
+  /** Deletes a VM at its current site, if the VM exists. */
   deleteVm(name: string, deleted: () => void): void {
     const site = this.agreed().get(name)?.site
     const host = site === undefined ? undefined : this.#readyHost(site)
@@ -261,7 +262,7 @@ export class Operators {
     })
   }
 
-  /** The leader of each site. Of two that claim to lead, the one with the newer term does. */
+  /** Returns the leader of each site. If two peers claim to lead, the peer with the newer term counts. */
   #leaders(): SimHost[] {
     const leaders = new Map<string, { host: SimHost; term: number }>()
     for (const host of this.#cluster.hosts) {
@@ -298,7 +299,7 @@ export function askAny<M extends Method>(
 /** Reports whether a start or stop was acknowledged, unless its outcome leaves that open. */
 export function reportWanted(outcome: Outcome<unknown>, answered: (acknowledged: boolean) => void): void {
   if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
-  // The wanted state was committed, and the VM did not reach it in time. The commit stands.
+  // A HYPERVISOR failure is not a refusal: the wanted state was committed, and the VM only failed to reach it in time.
   else if (!OPEN.has(outcome.failure.code) && outcome.failure.code !== 'HYPERVISOR') answered(false)
 }
 

@@ -1,4 +1,4 @@
-/** Lets the twin of a port throw its failures. */
+/** Turns a thrown error into a failed outcome, so that the fake of a port can throw its failures. */
 import { failureOf } from '../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../protocols/outcome.ts'
 

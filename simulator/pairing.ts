@@ -1,7 +1,8 @@
 /**
- * Twin of a driver's synchronous copies (node/drivers/pairing.ts), for one host over all lives of its peer. Every WRITE_MS a paired guest
- * writes to its copy the count that it will have reached by the next time, so the copy is never behind. If that fails, it stops counting.
- * Its other writes, on any disk, reach the copy before they are acknowledged.
+ * A fake of a driver's synchronous copies (node/drivers/pairing.ts), for one host across all restarts of its peer.
+ * Every WRITE_MS a paired guest writes to its copy the count that it will have reached by the next time, so the copy is
+ * never behind. If that fails, the guest stops counting. Its other writes, on any disk, reach the copy before they are
+ * acknowledged.
  */
 import type { Copies, Copy, CopyAddress, Link, Links, Pairing } from '../node/drivers/pairing.ts'
 import type { Clock, Timer } from '../protocols/clock.ts'
@@ -15,7 +16,7 @@ import type { Life } from './peer-process.ts'
 import type { World } from './world.ts'
 
 const WRITE_MS = 250
-/** Until a copy that does not answer counts as failed. */
+/** The time after which a synchronous copy that does not answer counts as failed. */
 const HANG_MS = 2_000
 const CATCH_UP_MS = 400
 const CHANGE_MS = 10
@@ -26,14 +27,17 @@ type Host = {
   readonly disks: SimDisks
 }
 
-/** The twins of all hosts, and whether packets pass between two of them. */
+/** The `SimPairing` of every host, and a test of whether packets pass between two hosts. */
 export type Lan = { readonly hosts: Map<string, SimPairing>; reaches(a: string, b: string): boolean }
 
 type Held = Pick<Copy, 'id' | 'point' | 'vm'> & {
   atMs: number
   whole: Disk[]
   variables?: Uint8Array
-  /** What takes writes while it is open. It is `whole` once it is settled. */
+  /**
+   * The disks that receive writes while the copy is open. They replace the consistent disks `whole` when the session is
+   * settled.
+   */
   open: { readonly session: string; readonly disks: Disk[] } | undefined
 }
 
@@ -47,9 +51,9 @@ type Tie = {
 }
 
 export class SimPairing {
-  /** While set, the copies on this host take no writes, and none is made. */
+  /** If set, the copies on this host accept no writes, and no new copy can be made. */
   isFull = false
-  /** While set, they do not answer. */
+  /** If set, the host is suspended and its copies do not answer. */
   isAsleep = false
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
@@ -60,7 +64,7 @@ export class SimPairing {
   readonly #lan: Lan
   #mounted = new Map<VmId, Held>()
   readonly #ties = new Map<VmId, Tie>()
-  /** Valid while the VM has these disks. */
+  /** The copy for which each VM's writes are tracked. An entry is valid only while the VM still has the listed disks. */
   readonly #tracks = new Map<VmId, { readonly copy: string; readonly disks: readonly Disk[] }>()
   readonly #fences = new Map<VmId, Timer>()
   #changed: (vm: VmId) => void = () => {}
@@ -84,11 +88,11 @@ export class SimPairing {
     })
   }
 
-  /** The port for one life of the peer. */
+  /** Returns the pairing port for one peer process. */
   of(life: Life): Pairing {
     const later = <T>(done: Done<T>, run: () => Outcome<T>): void =>
       void life.clock.after(CHANGE_MS, () => done(run()))
-    // A catch-up ends with the peer that drives it.
+    // A catch-up that the previous peer process was driving has ended with that process.
     for (const tie of this.#ties.values()) if (tie.state === 'catching-up') tie.state = 'broken'
     return { links: this.#links(life, later), copies: this.#copiesOf(life.clock, later) }
   }
@@ -97,7 +101,7 @@ export class SimPairing {
     for (const copy of this.#copies.values()) copy.open = undefined
   }
 
-  /** As `SimDisks.unmount`. */
+  /** Hides all copies, as `SimDisks.unmount` hides disks. Returns a function that brings them back. */
   unmount(): () => void {
     const copies = this.#mounted
     this.#mounted = new Map()
@@ -194,7 +198,10 @@ export class SimPairing {
     tie.timer = this.#world.after(WRITE_MS, () => this.#write(vm, tie))
   }
 
-  /** The next `#write` or `unpair` ends the stall. */
+  /**
+   * Passes a guest's writes to its copy. If the copy cannot take them, the guest stalls until the next `#write` or
+   * `unpair`.
+   */
   #mirror(vm: VmId): void {
     const tie = this.#ties.get(vm)
     if (tie === undefined || tie.state === 'alone' || tie.state === 'catching-up') return
@@ -213,7 +220,7 @@ export class SimPairing {
     if (target.open.disks === target.whole) target.atMs = Math.round(this.#world.clock().wallMs())
   }
 
-  /** The open copy, or why it takes no write. */
+  /** Returns the open copy at an address, or the reason why the copy accepts no writes. */
   #target(vm: VmId, { host, session }: CopyAddress): (Held & { open: object }) | string {
     const there = this.#lan.hosts.get(host)
     if (

@@ -1,7 +1,7 @@
 /**
- * One life of a peer's process, from start to crash: its clock, and the gate for everything that reaches it. A paused
- * process (SIGSTOP, a host without CPU time) handles later, in order, what arrived meanwhile. A dead one handles
- * nothing.
+ * A `Life` is one run of a peer's process, from start to crash. It has the process's clock, and every event for the
+ * process passes through it. A paused process (SIGSTOP, a host without CPU time) later handles the events that arrived
+ * meanwhile, in order. A dead process handles nothing.
  */
 import type { Clock, Timer } from '../protocols/clock.ts'
 import type { World } from './world.ts'
@@ -13,17 +13,23 @@ export type ClockFaults = {
   readonly wallSkewMs?: number
 }
 
-/** 2027-01-15. Any time would do. */
+/** The wall time at which a simulation starts, 2027-01-15. The date is arbitrary. */
 const WALL_START_MS = 1_800_000_000_000
 
 export class Life {
   readonly clock: Clock
-  /** The virtual time at which this clock shows a time. */
+  /** Converts a reading of this process's clock to the world's virtual time. */
   readonly worldMs: (nowMs: number) => number
-  /** While set, the process is short of CPU time: it handles each thing about this much later, in order. */
+  /**
+   * If set, the process is short of CPU time. Each event is delayed by the time that this function returns, and events
+   * stay in order.
+   */
   lagMs: (() => number) | undefined
   readonly #world: World
-  /** Not in the world's queue, where a timer of hours would keep all of a dead peer in memory. */
+  /**
+   * The callbacks of pending timers. They are not kept in the world's queue, where a timer of hours would keep all of a
+   * dead peer in memory.
+   */
   readonly #timers = new Map<number, () => void>()
   #timersMade = 0
   #alive = true
@@ -37,7 +43,8 @@ export class Life {
     const bootMs = world.nowMs
     this.worldMs = (nowMs) => bootMs + nowMs / (1 + drift)
     this.clock = {
-      // In whole microseconds as well: the difference of two times has a remainder.
+      // The result is rounded to whole microseconds, like the world's time, because subtracting two times leaves a
+      // floating-point error.
       nowMs: () => Math.round((world.nowMs - bootMs) * (1 + drift) * 1_000) / 1_000,
       wallMs: () => Math.floor(WALL_START_MS + wallSkewMs + this.#jumpedMs + world.nowMs * (1 + drift)),
       after: (delayMs, run) => this.#after(delayMs / (1 + drift), run),
@@ -77,7 +84,7 @@ export class Life {
   resume(): void {
     const late = this.#late ?? []
     this.#late = undefined
-    // Each runs as an event of its own, so that checkers run in between.
+    // Each delayed callback runs as an event of its own, so that checkers run in between.
     for (const run of late) this.#world.after(0, () => this.#handle(run))
   }
 

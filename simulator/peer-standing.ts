@@ -1,11 +1,14 @@
-/** What a peer knows of another: whether it is allowed, refused for bad frames, or was unreachable lately. */
+/**
+ * Tracks what a peer knows of each other peer: whether that peer is allowed, is blocked for bad frames, or was recently
+ * unreachable.
+ */
 import type { PeerId } from '../protocols/ids.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX, PEERS_KEPT_MAX, REFUSED_MS } from '../protocols/limits.ts'
 import { hashOf, weightOf } from '../protocols/rendezvous.ts'
 import type { World } from './world.ts'
 
 const MINUTE_MS = 60_000
-/** Back-off until an unreachable peer is dialled again. It doubles. */
+/** The backoff before an unreachable peer is dialled again. It doubles with each failure. */
 const BACKOFF_MS = { min: 500, max: 15_000 }
 /** A dial for a waiting caller goes out after this long, whatever the back-off. */
 const URGENT_MS = 1_000
@@ -16,7 +19,7 @@ export class Standing {
   readonly #blames = new Map<PeerId, number[]>()
   readonly #refusedUntilMs = new Map<PeerId, number>()
   readonly #failures = new Map<PeerId, { count: number; atMs: number }>()
-  /** This peer is among them. */
+  /** The allowed peers, including this peer itself. */
   #allowed: ReadonlySet<PeerId> = new Set()
   #kept: ReadonlySet<PeerId> | undefined
 
@@ -34,7 +37,7 @@ export class Standing {
     return peer !== this.#self && this.#allowed.has(peer)
   }
 
-  /** Allowed, and not refused for bad frames. */
+  /** Returns whether a peer is allowed and is not blocked for bad frames. */
   isWelcome(peer: PeerId): boolean {
     return this.isAllowed(peer) && (this.#refusedUntilMs.get(peer) ?? 0) <= this.#world.nowMs
   }
@@ -63,7 +66,10 @@ export class Standing {
     this.#failures.set(peer, { count, atMs: this.#world.nowMs })
   }
 
-  /** As if dials had failed for an hour: the back-off is at its most, and `share` of it has passed. */
+  /**
+   * Records a failed dial as if dials had failed for an hour. The backoff is then at its maximum, and the fraction
+   * `share` of it has already passed.
+   */
   missedForLong(peer: PeerId, share: number): void {
     const isKnown = this.#failures.get(peer)?.count === Infinity
     this.#failures.set(peer, {
@@ -72,23 +78,26 @@ export class Standing {
     })
   }
 
-  /** Whether the newest dials failed so recently that the next one waits. */
+  /** Returns whether the next dial to a peer has to wait, because the last dial failed too recently. */
   backsOff(peer: PeerId, urgent: boolean): boolean {
     return this.#world.nowMs < this.#dialAgainMs(peer, urgent ? URGENT_MS : BACKOFF_MS.max)
   }
 
-  /** Until the next dial without a waiting caller. */
+  /** Returns the time until the next background dial, for which no caller is waiting. */
   backOffMs(peer: PeerId): number {
     return Math.max(BACKOFF_MS.min, this.#dialAgainMs(peer, BACKOFF_MS.max) - this.#world.nowMs)
   }
 
-  /** The peers to which a connection is kept: all of them, or in a large mesh PEERS_KEPT_MAX. */
+  /** Returns the peers to which a connection is kept: all allowed peers, up to PEERS_KEPT_MAX. */
   kept(): ReadonlySet<PeerId> {
     this.#kept ??= this.#chosen()
     return this.#kept
   }
 
-  /** By a hash of both ids, so that both ends choose the same pairs, as in protocols/libp2p/connections.ts. */
+  /**
+   * Chooses the peers to which a connection is kept. It ranks them by a hash of both ids, so that both ends choose the
+   * same pairs, as in protocols/libp2p/connections.ts.
+   */
   #chosen(): ReadonlySet<PeerId> {
     const others = [...this.#allowed].filter((peer) => peer !== this.#self)
     if (others.length <= PEERS_KEPT_MAX) return new Set(others)
@@ -108,7 +117,7 @@ export class Standing {
   }
 }
 
-/** All peers of a mesh mostly allow the same ones: one set for all of them. */
+/** The last set of allowed peers in each world. Peers share it, because they usually all allow the same peers. */
 const sets = new WeakMap<World, ReadonlySet<PeerId>>()
 function sharedSet(world: World, others: ReadonlyMap<PeerId, unknown>, self: PeerId): ReadonlySet<PeerId> {
   const known = sets.get(world)

@@ -1,4 +1,7 @@
-/** The simulation of whole peers, as a kind: one seed of a scenario, the sum of a batch, and both as text. */
+/**
+ * Defines the simulation of whole peers: how to run one seed of a scenario, how to sum up a batch, and how to print
+ * both.
+ */
 import type { Kind, Range } from './kind.ts'
 import { runSeed, type SeedReport } from './scenario.ts'
 import { scenarioNamed } from './scenarios.ts'
@@ -14,14 +17,17 @@ type PeersTotal = {
   readonly ok: boolean
   readonly seeds: number
   readonly failed: readonly number[]
-  /** Moments that no seed reached. */
+  /** The situations that the scenario is meant to cover and that no seed reached. */
   readonly missing: readonly string[]
   readonly virtualMs: number
   readonly cpuMs: number
   readonly wallMs: number
 }
 
-/** A batch of this size must have reached every moment. In a smaller one that would be luck. */
+/**
+ * The batch size from which every situation of a scenario must have been reached. A smaller batch may miss a situation
+ * by chance.
+ */
 const MOMENTS_AFTER_SEEDS = 20
 
 export const PEERS: Kind<PeersJob, SeedReport, PeersTotal> = {
@@ -71,7 +77,7 @@ function seedText(report: SeedReport): string {
   )
 }
 
-/** Empty for a single seed, whose own report says everything. */
+/** Formats the result of a batch. The text is empty for a single seed, whose own report says everything. */
 function totalText({ ok, seeds, failed, missing, virtualMs, cpuMs, wallMs }: PeersTotal): string {
   if (seeds === 1) return ''
   const faults = [

@@ -1,4 +1,7 @@
-/** Twin of the folders and buckets that hold backups, and of the rules by which a host may use one (storage/backup/place.ts). */
+/**
+ * A fake of the backup repositories in folders and buckets, and of the rules by which a host may use a repository
+ * (storage/backup/place.ts). A *place* is a repository's path or URL.
+ */
 import { hash } from 'node:crypto'
 import { GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
@@ -9,9 +12,9 @@ import { keyIn } from '../storage/backup/sealing.ts'
 import type { Manifest } from '../storage/images/manifest.ts'
 
 export type SimRepository = {
-  /** Undefined for a plain one. */
+  /** The encryption key, or undefined for an unencrypted repository. */
   readonly key: string | undefined
-  /** By the names that they have in a real repository. */
+  /** The backup records, keyed by the names that they have in a real repository. */
   readonly records: Map<string, Backup>
   readonly manifests: Map<ImageId, Manifest>
   readonly frames: Map<ChunkId, Uint8Array>
@@ -20,7 +23,7 @@ export type SimRepository = {
   readonly locks: Set<{ readonly life: { readonly alive: boolean } }>
 }
 
-/** What a host remembers of a place that it has opened. */
+/** The settings that a host remembers for a repository that it has opened. */
 export type KnownPlace = {
   readonly keys: readonly string[]
   readonly plain: boolean
@@ -28,19 +31,22 @@ export type KnownPlace = {
 }
 
 export class SimPlaces {
-  /** While set, no place can be read or written. */
+  /** If set, no repository can be read or written. */
   isDown = false
-  /** By path or URL. */
+  /** The repositories, keyed by path or URL. */
   readonly repositories = new Map<string, SimRepository>()
 
-  /** The oldest first. */
+  /** Returns the backups in a repository, oldest first. */
   backupsIn(place: string): Backup[] {
     return [...(this.repositories.get(place)?.records.values() ?? [])].sort(
       (a, b) => a.point.atMs - b.point.atMs,
     )
   }
 
-  /** @param known What the host remembers; it gets this place. @throws GodwitError */
+  /**
+   * Opens a repository, and creates it if the options allow that. @param known The repositories that the host
+   * remembers, to which this repository is added. @throws GodwitError
+   */
   open(place: string, opening: Opening, known: Map<string, KnownPlace>): Opened {
     const { isNew, key: typed, login, plain, writes } = opening
     const given =
@@ -70,7 +76,10 @@ export class SimPlaces {
     return { ...(key && { key }), isFresh: key !== undefined && key !== given && !before?.keys.includes(key) }
   }
 
-  /** @throws GodwitError */
+  /**
+   * Returns a repository that the host has opened before. @throws GodwitError if it is missing or down, or its
+   * encryption does not match the host's settings.
+   */
   connect(place: string, known: KnownPlace | undefined, writes: boolean): SimRepository {
     if (known === undefined)
       throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
@@ -90,7 +99,7 @@ export class SimPlaces {
   }
 }
 
-/** The key that a simulated host makes for a place. */
+/** Returns the encryption key that a simulated host generates for a repository. */
 export function simKey(place: string): string {
   const key = hash('sha256', place, 'buffer')
   return keyIn(`godwit-key-${key.toString('hex')}${hash('sha256', key)}`) as string

@@ -1,4 +1,7 @@
-/** A peer that follows: the asking and the serving core, on a disk that survives crashes. */
+/**
+ * A simulated peer that follows a group's log. It runs the follower core and the source core, on a disk that survives
+ * crashes.
+ */
 import * as follower from '../../protocols/follow/follower.ts'
 import { followAnswer, followAsk, type Answer, type Position } from '../../protocols/follow/messages.ts'
 import * as source from '../../protocols/follow/source.ts'
@@ -9,7 +12,7 @@ import type { Mesh } from './mesh.ts'
 
 const GROUP = 'mesh'
 const CLUSTER = '01JZ0000000000000000000002'
-/** Small, so that a snapshot has many parts. */
+/** The size of a snapshot's parts. It is small, so that a snapshot has many parts. */
 const PART_BYTES = 64
 
 /** The state on a peer's disk. */
@@ -71,7 +74,7 @@ export class Peer {
     this.mesh.world.record(`${this.#name} ends`)
   }
 
-  /** One letter distinguishes it from other peers. */
+  /** The peer's name in the trace: the first letter of its id, which is unique. */
   get #name(): string {
     return this.id.slice(0, 1)
   }
@@ -80,7 +83,7 @@ export class Peer {
     return { generation: this.disk.generation, index: this.disk.log.applied }
   }
 
-  /** A member receives the committed entries after a delay. */
+  /** Delivers the committed entries to this member after a random delay. */
   catchUp(): void {
     const life = this.#life
     this.mesh.world.after(this.mesh.dice.below(300), () => {
@@ -96,7 +99,7 @@ export class Peer {
   /** Makes a snapshot, and drops all but `kept` entries. */
   compact(kept: number): void {
     const { log } = this.disk
-    // Of an older generation the true sequence has only a part.
+    // A log of an older generation is not compacted, because `mesh.truth` has only a part of that generation.
     if (log.applied === 0 || this.disk.generation !== this.mesh.generation) return
     this.disk.snapshot = snapshotAt(this.mesh.truth, log.applied)
     const to = Math.max(log.base.index, log.applied - kept)
@@ -144,7 +147,7 @@ export class Peer {
     }
   }
 
-  /** Runs after a write to disk, unless a crash comes first. */
+  /** Calls `run` after the delay of a disk write, unless the peer crashes first. */
   #later(run: () => void): void {
     const life = this.#life
     this.mesh.world.after(this.mesh.dice.below(20), () => {
@@ -169,7 +172,10 @@ export class Peer {
     if (mesh.dice.chance(0.1)) this.compact(mesh.dice.below(mesh.kept))
   }
 
-  /** A member may have heard its leader meanwhile. It does not take again what it has. */
+  /**
+   * Returns whether entries that begin at `index` should be appended. A member skips them if it has meanwhile received
+   * entries from its leader.
+   */
   #isNext(index: number | undefined): boolean {
     return !this.member || index === this.disk.log.applied + 1
   }
@@ -266,7 +272,7 @@ function first(): Snapshot {
   return { index: 0, term: 0, configuration: NOBODY, data: new Uint8Array() }
 }
 
-/** The state at an index: the entries that made it, as bytes of some length. */
+/** Returns the snapshot at an index. Its data is the last 300 bytes of the entries up to that index. */
 export function snapshotAt(truth: readonly Entry[], index: number): Snapshot {
   const made = truth.slice(0, index).map(({ data }) => data)
   const data = new Uint8Array(Buffer.concat(made)).slice(-300)

@@ -1,6 +1,7 @@
 /**
- * The driver of the model (node/drivers/pairing.ts). A disk is the number of the last write that it has, with all before it. A guest that
- * runs writes after every event, so no gap between two steps of a rule is too short to lose a write in.
+ * The lease model's driver for synchronous copies (node/drivers/pairing.ts). A disk is modelled as the number of its
+ * last write, and has all earlier writes too. A running guest writes after every event, so even the shortest gap
+ * between two steps of the protocol can lose a write.
  */
 import type { Copies, Copy, CopyAddress, Link, Links } from '../../node/drivers/pairing.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
@@ -9,9 +10,9 @@ import type { Life } from '../peer-process.ts'
 import type { Machine } from './machine.ts'
 import { VM } from './vm.ts'
 
-/** Until a copy that does not answer counts as failed. */
+/** The time after which a synchronous copy that does not answer counts as failed. */
 const HANG_MS = 2_000
-/** A disk that is of no single moment. */
+/** The write number of an inconsistent disk, whose content matches no single point in time. */
 export const TORN = -1
 
 export type Disk = { last: number; readonly origin?: string }
@@ -20,24 +21,27 @@ type Guest = {
   readonly epoch: Epoch
   link: Link['state']
   address: CopyAddress | undefined
-  /** When its copy last took a write. */
+  /** The last time at which the guest's synchronous copy accepted a write. */
   copiedMs: number
   fenceMs: number | undefined
 }
 
-/** `open` takes the writes of `session`. It is `whole` once it is settled. */
+/**
+ * A copy on a standby. The disk `open` receives the writes of `session`, and replaces the consistent disk `whole` when
+ * the session is settled.
+ */
 type Held = Copy & { whole: Disk; open: Disk; session: string | undefined }
 
 export class Driver {
   guest: Guest | undefined
   disk: Disk | undefined
   copy: Held | undefined
-  /** After a suspend the fence holds from this time on. */
+  /** The time from which the keeper enforces the fence again after a suspend. */
   keeperWakesMs = 0
-  /** What it takes to end a link, besides the time of any call. */
+  /** The time that `unpair` takes, in addition to the latency of every call. */
   unpairMs = 0
   readonly #machine: Machine
-  /** The blocks that were written after write number `since` are noted. */
+  /** The changed-block tracking for a copy, which covers all writes after write number `since`. */
   #tracks: { readonly copy: string; since: number } | undefined
   #changed: () => void = () => {}
   #sessions = 0
@@ -46,7 +50,7 @@ export class Driver {
     this.#machine = machine
   }
 
-  /** Whether its lease has ended, whether or not the keeper has acted. */
+  /** Returns whether the guest's lease has expired, even if the keeper has not frozen the guest yet. */
   get isOverdue(): boolean {
     return this.#machine.site.world.nowMs >= (this.guest?.fenceMs ?? Infinity)
   }
@@ -76,7 +80,7 @@ export class Driver {
     if (this.copy !== undefined) this.copy.session = undefined
   }
 
-  /** The guest, which runs, flushes a write if it can. */
+  /** Lets the running guest complete one write, unless its link to the copy blocks writes. */
   write(): void {
     const { disk, guest } = this
     const { truth, world } = this.#machine.site
@@ -182,7 +186,10 @@ export class Driver {
     }
   }
 
-  /** The noted blocks make the copy equal to the disk only if it has all writes before them. */
+  /**
+   * Sends the tracked blocks to the copy. The copy then equals the disk only if it had all writes from before the
+   * tracking began. Otherwise it is torn.
+   */
   #send({ last }: Disk, { id, open }: Held): void {
     const tracks = this.#tracks
     open.last = tracks?.copy === id && open.last >= tracks.since ? last : TORN

@@ -1,4 +1,7 @@
-/** What happens to the machines of the model, and what operators do meanwhile. Each row returns what ends it, if anything does. */
+/**
+ * The faults of the lease model's machines, and the actions of operators. A fault that lasts returns a function that
+ * ends it.
+ */
 import { silentIn } from '../../node/state/recovery.ts'
 import type { SiteState } from '../../node/state/site.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
@@ -10,12 +13,15 @@ import { VM } from './vm.ts'
 type Fault = (machine: Machine, site: Site) => (() => void) | void
 
 const DAY_MS = 86_400_000
-/** Longer than the time between two renewals. */
+/** The time for which messages queue up before the link is cut. It is longer than the interval between lease renewals. */
 const QUEUED_MS = 1_200
-/** Until the guest writes without its copy. */
+/** The time by which a guest has given up on its lost copy and writes without it. */
 const COPY_LOST_MS = 4_000
 
-/** Longer than a take needs after the recovery. */
+/**
+ * The time for which the standby stays cut off. It is longer than a takeover needs after the recovery of the standby's
+ * log.
+ */
 const STANDBY_ALONE_MS = 25_000
 
 export const hostOf = (site: Site): Machine => site.machine(site.logs.record.host) as Machine
@@ -77,7 +83,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       world.after(COPY_LOST_MS, () => host.boot())
     }
   },
-  // The last answers reach the VM's host long after it was last heard.
+  // In this fault, the last answers reach the VM's host long after the other machines last heard from that host.
   'queue filled, then cut'(_, site) {
     const { dice, world } = site
     const machine = hostOf(site)
@@ -112,7 +118,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     return () => end?.({ ok: true, value: undefined })
   },
   'VM restored'({ id, peer, promised }, { dice }) {
-    // As node/features/points/restore.ts.
+    // This follows the steps of node/features/points/restore.ts.
     if (peer === undefined || peer.isStalled || peer.record.host !== id) return
     const isGivenUp = promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0
     if (isGivenUp && silentIn(peer.view.state).length > 0) return
@@ -122,16 +128,19 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
 }
 
-/** `vm start --force` where the VM waits, or else `vm failover --force`. */
+/** Simulates `vm start --force` on a machine where the VM is waiting to start, and otherwise `vm failover --force`. */
 export const force: Fault = ({ peer }, { truth }) => {
   if (peer === undefined || peer.isStalled) return
   if (!peer.host.isWaiting(VM.id)) return peer.standby.takeByForce(VM.id, () => {})
-  // Also before the answer, which a crash of the peer may lose.
+  // The checker is told before the answer as well, because a crash of the peer may lose the answer.
   truth.force()
   peer.host.force(VM.id, (outcome) => outcome.ok && truth.force())
 }
 
-/** `raft recover` from its own log, or `raft snapshot restore` of any earlier state, mostly while it is cut off from the others. */
+/**
+ * Simulates `raft recover` from the machine's own log, or `raft snapshot restore` of any earlier state. The machine is
+ * usually cut off from the other machines meanwhile.
+ */
 export const recover: Fault = (machine, { dice, logs }) => {
   if (!machine.isAwake) return
   const { known, log } = machine
@@ -141,7 +150,10 @@ export const recover: Fault = (machine, { dice, logs }) => {
   return dice.chance(0.8) ? unplug(machine) : undefined
 }
 
-/** The standby is cut off, its host goes on without it, and an operator recovers the standby's log, which still arms the VM. */
+/**
+ * Cuts the standby off until the VM's host continues without it, and then recovers the standby's log, in which the VM
+ * is still armed.
+ */
 export function recoverStandby(site: Site): void {
   const { logs, world } = site
   const standby = site.machine(logs.record.pair?.standby ?? '')
@@ -150,7 +162,7 @@ export function recoverStandby(site: Site): void {
   world.after(2 * COPY_LOST_MS, () => recover(standby, site)?.())
 }
 
-/** Saves the notes of its data folder now. The end of the fault puts them back, with `peer replace`. */
+/** Backs up the records in a machine's data folder. Ending the fault restores that backup and runs `peer replace`. */
 export const restoreFolder: Fault = (machine) => {
   const backup = new Map(machine.records)
   return () => {

@@ -1,6 +1,7 @@
 /**
- * The site's log without Raft: for each generation the states that were committed, by the real state machine. A leader commits while it
- * reaches a majority. Members apply what reaches them, and join a later generation some time after they meet it.
+ * Models the site's log without Raft, as the list of states that the real state machine has committed in each
+ * generation. A leader commits while it reaches a majority. Members apply the entries that reach them, and join a later
+ * generation some time after they meet its leader.
  */
 import { generationOf, recovered } from '../../node/state/recovery.ts'
 import { applySite, type SiteCommand } from '../../node/state/site-machine.ts'
@@ -11,16 +12,19 @@ import type { Machine } from './machine.ts'
 import type { Site } from './site.ts'
 import { VM } from './vm.ts'
 
-/** From the loss of a leader to the next one. */
+/** The time from the loss of a leader until the next leader is elected. */
 const ELECTION_MS = { least: 500, range: 1_500 }
-/** For how long a leader that was cut off may not notice. Raft is faster, but no rule may depend on that. */
+/**
+ * The longest time for which a leader that is cut off still believes that it leads. Real Raft notices sooner, but no
+ * rule may depend on that.
+ */
 const DEPOSED_MS = 30_000
-/** That a member joins a later generation in one round. */
+/** The probability that a member joins a later generation in one tick. */
 const JOIN_ODDS = 0.15
 
 export type Log = {
   readonly generation: number
-  /** By index. None is changed. */
+  /** The committed states by log index. They are never modified. */
   readonly states: SiteState[]
   voters: readonly Machine[]
   leader: Machine | undefined
@@ -46,21 +50,21 @@ export class Logs {
     return latest.states.at(-1)?.vms[VM.id] as SiteVm
   }
 
-  /** `raft recover` or `raft snapshot restore` on a machine whose peer is stopped. */
+  /** Simulates `raft recover` or `raft snapshot restore` on a machine whose peer is stopped. */
   recover(machine: Machine, from: SiteState): void {
     const generation = nextGeneration(Math.max(generationOf(from), machine.log.generation), this.#site.dice)
     const recovery = recovered(generation, Object.keys(from.hosts), from.recovery)
     machine.join(this.#begin({ ...from, recovery }, [machine]))
   }
 
-  /** Its leader steps down. */
+  /** Makes the log's leader step down, and schedules an election. */
   elect(log: Log): void {
     const { dice, world } = this.#site
     log.leader = undefined
     log.electionMs = world.nowMs + ELECTION_MS.least + dice() * ELECTION_MS.range
   }
 
-  /** @returns Undefined unless `leader` leads a majority. */
+  /** Commits a command. @returns The command's outcome, or undefined unless `leader` leads and reaches a majority. */
   commit(leader: Machine, command: SiteCommand): Outcome<unknown> | undefined {
     const { log } = leader
     if (log.leader !== leader || !this.#hasMajority(leader)) return undefined

@@ -1,4 +1,4 @@
-/** One machine of the model: what outlives its peer, and how it fails. */
+/** One machine of the lease model: the state that outlives its peer, and the ways in which it fails. */
 import { disarm } from '../../node/features/failover/pairing/both-roles.ts'
 import type { SiteCommand } from '../../node/state/site-machine.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
@@ -19,35 +19,38 @@ export class Machine {
   readonly id: string
   readonly name: string
   readonly driver: Driver
-  /** Of its clock: 0.1 runs 10 % fast. */
+  /** The drift of the machine's clock. With 0.1, the clock runs 10 % fast. */
   readonly drift: number
   peer: Peer | undefined
-  /** By the index of a machine, the faults that keep packets from reaching it. */
+  /** For each machine by index, the number of faults that block this machine's packets to it. */
   readonly cuts = [0, 0, 0]
-  /** For how long messages to it wait in a queue. */
+  /** The time for which messages to this machine wait in a queue. */
   queueMs = 0
-  /** Its peer applies no entry before this time. */
+  /** The time before which this machine's peer applies no log entry. */
   lagsUntilMs = 0
   hasPower = true
   isAsleep = false
   wokeMs = -Infinity
   isFull = false
-  /** Its last proposals, of which the network may still have a copy. */
+  /** The machine's last proposals, which the network may still deliver late. */
   proposed: readonly SiteCommand[] = []
 
-  // Its data folder.
+  // The following fields model the machine's data folder.
   records = new Map<string, Uint8Array>()
   incarnation = 0
-  /** After `peer replace`, until the peer has caught up with a leader. */
+  /** Whether the peer has yet to catch up with a leader after `peer replace`. */
   isReplaced = false
-  /** The index that it had then. It acts on no older state of the log (node/cluster/data-folder/unconfirmed-grants.ts). */
+  /**
+   * The log index at which the peer caught up after `peer replace`. The peer acts on no older state of the log
+   * (node/cluster/data-folder/unconfirmed-grants.ts).
+   */
   floor = 0
-  /** Its grant came with a replaced folder, and no log has proved it yet. */
+  /** Whether the machine's grant came with a replaced folder, and no log has confirmed it yet. */
   isUnconfirmed = false
   grant: Grant | undefined
   promised: Epoch | undefined
   log!: Log
-  /** The highest index of that log that it knows to be committed. */
+  /** The highest index of `log` that this machine knows to be committed. */
   known = 0
 
   constructor(site: Site, index: number) {
@@ -85,7 +88,7 @@ export class Machine {
     this.driver.losePeer()
   }
 
-  /** As SIGTERM. */
+  /** Stops the peer gracefully, as SIGTERM does. */
   stop(done: () => void): void {
     const { peer } = this
     if (peer === undefined) return done()
@@ -122,7 +125,7 @@ export class Machine {
 
   join(log: Log): void {
     this.say(`joins generation ${log.generation}`)
-    // Indexes of two generations cannot be compared, so a replaced peer asks the new leader for its floor.
+    // Indexes of two generations cannot be compared, so a replaced peer has to catch up with the new leader again.
     this.isReplaced = this.incarnation > 0
     this.log = log
     this.known = log.states.length - 1

@@ -1,6 +1,7 @@
 /**
- * A month of two hosts and a remote witness in which no host fails: no guest may be frozen. Its events are drawn over thirty days, and a
- * time without any is cut to QUIET_MS, because after that each second is like the one before.
+ * Simulates a month of two hosts and a remote witness in which no host fails, so no guest may be frozen. Events are
+ * drawn over thirty days. A gap between events is shortened to QUIET_MS, because after that time each second is like
+ * the one before.
  */
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
@@ -12,17 +13,17 @@ import { Site } from './site.ts'
 const DAYS = 30
 const DAY_MS = 86_400_000
 const QUIET_MS = 30_000
-/** A day has this many crashes of a peer, elections, and cuts of the WAN at any time. */
+/** The number of peer crashes, of elections and of WAN cuts on each day, at random times. */
 const DAILY = 4
 const CRASH_MS = 5_000
 const UPGRADE_MS = 20_000
 const CUTS_MS = [3_000, 60_000, 3_600_000]
-/** Of the upgrade of a peer, and of a crash: the WAN fails within seconds of it as well. */
+/** The probability that the WAN also fails within seconds of a peer's upgrade or crash. */
 const COINCIDENCE = 0.2
 
 type Event = { readonly atMs: number; readonly run: () => void }
 
-/** Its count `freezes` is the figure of the benchmark. */
+/** The scenario of a month without host failures. The benchmark reports its count `freezes`. */
 export const leasesMonth: Scenario = {
   name: 'leases-month',
   summary: 'that model for a month of upgrades, short crashes, elections and WAN cuts, which freeze no guest',
@@ -55,7 +56,10 @@ export const leasesMonth: Scenario = {
   },
 }
 
-/** One peer is down at a time: upgrades have the first hour, and each crash has a part of the rest. */
+/**
+ * Returns the events of one day. Only one peer is down at a time: upgrades happen in the first hour, and each crash in
+ * its own part of the remaining day.
+ */
 function dayOf(site: Site, dice: Random, dayMs: number, moment: (name: string) => void): Event[] {
   const { logs, machines, world } = site
   const events: Event[] = []

@@ -1,4 +1,7 @@
-/** One life of a peer of the model: the real `PairHost` and `Standby`, and their ports (node/features/failover/pairing/ports.ts). */
+/**
+ * One peer process of the lease model: the real `PairHost` and `Standby`, and their ports
+ * (node/features/failover/pairing/ports.ts).
+ */
 import { PairHost } from '../../node/features/failover/pairing/host.ts'
 import type { NoteStore } from '../../node/features/failover/pairing/notes.ts'
 import type { HostPorts, StandbyPorts } from '../../node/features/failover/pairing/ports.ts'
@@ -16,10 +19,10 @@ import { Reconciler } from './reconciler.ts'
 import { VM } from './vm.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 
-/** Until a silent peer counts as lost. */
+/** The time after which a silent peer counts as lost. */
 const LOST_MS = 8_000
 const CALL_MS = 5_000
-/** At most, until a peer has found its guests; and until it has applied its log again. */
+/** The longest time that a starting peer needs to find its guests. REPLAY_MS is the longest time to apply its log again. */
 const START_MS = 300
 const REPLAY_MS = 1_500
 
@@ -28,13 +31,13 @@ export class Peer {
   readonly host: PairHost
   readonly standby: Standby
   readonly reconciler: Reconciler
-  /** Of the site's log, as far as it is applied. */
+  /** The site's log, as far as this peer has applied it. */
   readonly view: { state: SiteState; appliedIndex: number; level: number; heardLeader(): string }
-  /** Until when it takes itself for the leader, which it no longer is. */
+  /** The time until which this peer, as a deposed leader, still believes that it leads. */
   leadsUntilMs = 0
   isStalled = false
   readonly #machine: Machine
-  /** By the index of a machine. */
+  /** The time at which each machine was last heard, by its index. */
   readonly #heardMs: number[]
   readonly #isConnected = [false, false, false]
   #isFound = false
@@ -44,7 +47,7 @@ export class Peer {
     this.#machine = machine
     this.life = new Life(world, { drift: machine.drift })
     this.#heardMs = [world.nowMs, world.nowMs, world.nowMs]
-    // The log is applied again from a snapshot.
+    // A restarted peer begins at a random earlier index, as if it applied the log again from a snapshot.
     const appliedIndex = dice.below(machine.known + 1)
     const state = machine.log.states[appliedIndex] as SiteState
     this.view = { state, appliedIndex, level: FEATURE_LEVEL, heardLeader: () => this.#leader()?.id ?? '' }
@@ -142,7 +145,7 @@ export class Peer {
     from.site.send(from, to, () => to.peer && serve(to.peer, answer))
   }
 
-  /** As node/features/failover/standby.ts. */
+  /** Serves a request to the standby, as node/features/failover/standby.ts does. */
   #serve(method: string, params: unknown, done: Done<unknown>): void {
     const { life, standby } = this
     if (method === 'pair.renew') return done(ok(standby.renew((params as Params<'pair.renew'>).leases)))
@@ -232,7 +235,7 @@ export class Peer {
     }
   }
 
-  /** A write that a crash interrupts may be on the disk or not. */
+  /** Returns the peer's store. A write that a crash interrupts may or may not be on the disk. */
   #store(): NoteStore {
     const machine = this.#machine
     const { records, site } = machine

@@ -1,4 +1,7 @@
-/** What node/reconcile/ does for the VM of the model: grants, their presentation after a recovery, disks and the guest. */
+/**
+ * Models node/reconcile/ for the lease model's VM: it writes grants, presents them after a recovery, prepares the disk
+ * and starts the guest.
+ */
 import { generationOf, isUnheard, silentIn } from '../../node/state/recovery.ts'
 import { newGrant } from '../../node/vm/record.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
@@ -37,14 +40,16 @@ export class Reconciler {
     const { isReady, record } = this.#peer
     if (!isReady || this.isWriting || this.#isBusy) return
     this.#present()
-    // As node/cluster/data-folder/grant-proof.ts.
+    // The grant is confirmed once all other hosts have been heard, as in node/cluster/data-folder/grant-proof.ts.
     machine.isUnconfirmed &&= silentIn(this.#peer.view.state).some((host) => host !== machine.id)
     const isNewer = isAfter(record.epoch, grant?.epoch) && isAfter(record.epoch, promised)
     if (driver.guest !== undefined && isNewer) driver.end()
     if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
     if (grant === undefined) return
     if (isNewer) return this.#write(undefined, grant.epoch)
-    // The record of a presented grant has no origin. Disks that a restore is yet to replace differ from its images, which the model lacks.
+    // After a grant was presented, the log's record has no origin, so the grant drops its origin too unless a restore
+    // is pending. The product detects a pending restore by the disks' images. The model has no images, and compares
+    // origins.
     const isRestoring = grant.origin?.isCopy !== true && driver.disk?.origin !== grant.origin?.id
     if (grant.origin && !isRestoring && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
       return this.#write(newGrant(VM.id, record), promised)
@@ -82,7 +87,7 @@ export class Reconciler {
     })
   }
 
-  /** As node/reconcile/grant-presentation.ts. */
+  /** Presents this machine's grant to a recovered log, as node/reconcile/grant-presentation.ts does. */
   #present(): void {
     const { grant, id: host, promised } = this.#machine
     const { record, view } = this.#peer

@@ -1,6 +1,7 @@
 /**
- * The rules of node/features/failover/pairing/ alone, under faults (faults.ts) and checked after every event (truth.ts). Each seed draws a few kinds of fault,
- * so that they meet often. After the faults the VM must run and be armed again, or wait for an operator for a stated reason.
+ * Runs the rules of node/features/failover/pairing/ alone, under faults (faults.ts) and checked after every event
+ * (truth.ts). Each seed draws a few kinds of fault, so that those faults often coincide. After the faults the VM must
+ * run and be armed again, or wait for an operator for a stated reason.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { type Scenario, Violation } from '../scenario.ts'
@@ -8,14 +9,17 @@ import { FAULTS, force, hostOf, recover, recoverStandby, restoreFolder } from '.
 import { Site } from './site.ts'
 import { VM } from './vm.ts'
 
-/** In virtual ms. The last fault ends by `calm`, and a seed as soon as the VM is armed after that. */
+/**
+ * The schedule of a run, in virtual ms. The last fault ends by `calm`. After that, the run ends as soon as the VM is
+ * armed.
+ */
 const AT = { faults: 5_000, lastFault: 55_000, calm: 85_000, end: 300_000 }
 const GAPS_MS = [200, 3_000, 12_000, 25_000]
 const LASTS_MS = [1_000, 7_000, 14_000, 25_000, 25_000]
-/** Enough for rivals, and for a recovery of a recovered log. */
+/** The most log recoveries in a run. Two are enough for rival generations, and for a recovery of a recovered log. */
 const RECOVERIES_MAX = 2
 
-/** Each seed has one of these, because few other faults lead to a take. */
+/** The faults that make a host be lost. Each seed includes one of them, because few other faults lead to a takeover. */
 const LOSSES = [
   'power lost',
   'booted alone',
@@ -66,7 +70,7 @@ export const leases: Scenario = {
         slow: dice.pick([0, 0, 0.1]),
       }
       world.after(dice() * 3_000, strike)
-      // Single faults seldom come in this order.
+      // Some seeds script the recovery of the standby's log, because random faults seldom come in that order.
       if (losses.includes(recover) && world.random('standby').chance(0.2)) recoverStandby(site)
     })
     const look = (): void => {
@@ -93,7 +97,8 @@ export function whyUnwell(site: Site): string | undefined {
   const machine = site.machine(host)
   if (site.machines.some(({ log }) => log !== machine?.log)) return 'its site has several logs'
   if (machine?.peer?.reconciler.whyStuck !== undefined) return undefined
-  // A recovery has lost the take before the standby knew of it, and after the host did. `vm restore` brings the VM back.
+  // In this case the VM needs `vm restore`: a recovery has lost the takeover's entry after the host learned of it, but
+  // before the standby did.
   if (machine?.promised !== undefined && compareEpochs(machine.promised, epoch) >= 0) return undefined
   const mark = machine?.peer?.host.markOf(VM.id)
   const isWell = machine?.driver.runs === true && mark?.state === 'armed' && pair?.state === 'armed'

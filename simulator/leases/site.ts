@@ -8,9 +8,9 @@ import { Truth } from './truth.ts'
 
 const LAN_MS = 0.3
 const LATE_MS = 60_000
-/** For how long a driver or a disk may hang. */
+/** The longest time for which a call to a driver or a disk may hang. */
 const SLOW_MS = 8_000
-/** Between two rounds of heartbeats, elections and reconciliation. */
+/** The interval between rounds of heartbeats, elections and reconciliation. */
 const TICK_MS = 500
 
 export class Site {
@@ -23,7 +23,10 @@ export class Site {
   readonly truth: Truth
   readonly moment: (name: string) => void
   wish: Wish | undefined = { isAutomatic: true, preferred: [] }
-  /** Probabilities: of a message that is late, of one that comes again later, and of a call to a driver or disk that hangs. */
+  /**
+   * The probabilities that a message is late, that a message is delivered again later, and that a call to a driver or
+   * disk hangs.
+   */
   odds = { late: 0, twice: 0, slow: 0 }
 
   constructor(world: World, hosts: 2 | 3, moment: (name: string) => void) {
@@ -47,7 +50,7 @@ export class Site {
     return passes(a, b) && passes(b, a)
   }
 
-  /** `arrive` runs in whichever life of the peer at `to` is there by then. */
+  /** Sends a message. `arrive` runs in whichever peer process is running on `to` when the message arrives. */
   send(from: Machine, to: Machine, arrive: () => void): void {
     const { dice, odds, world } = this
     if (!passes(from, to)) return
@@ -57,7 +60,7 @@ export class Site {
     if (dice.chance(odds.twice)) world.after(dice() * LATE_MS, deliver)
   }
 
-  /** What a call to a driver or a disk takes. */
+  /** Returns a random duration for a call to a driver or a disk. */
   workMs(): number {
     return this.dice() * (this.dice.chance(this.odds.slow) ? SLOW_MS : 20)
   }

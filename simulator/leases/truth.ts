@@ -1,9 +1,9 @@
 /**
- * The checker of the model, on true time. After every event at most one guest runs, and a guest writes only to a disk that has every
- * acknowledged write. The exceptions:
+ * The checker of the model, on true time. After every event at most one guest runs, and a guest writes only to a disk
+ * that has every acknowledged write. The exceptions:
  *
  *   the second after a suspend   a guest whose lease has ended may run, and completes no write that another guest lacks
- *   after a `--force`            both rules rest until the hosts agree again; what the VM has then counts
+ *   after a `--force`            neither rule applies until the hosts agree again; checks resume from there
  */
 import type { SiteCommand } from '../../node/state/site-machine.ts'
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
@@ -16,11 +16,14 @@ import type { Site } from './site.ts'
 import { VM } from './vm.ts'
 
 export class Truth {
-  /** Counted when the fence is moved. */
+  /** The number of times that a guest was frozen. A freeze is counted when its fence is next moved or lifted. */
   freezes = 0
   readonly #site: Site
   #writes = 0
-  /** Undefined when the next write decides. */
+  /**
+   * The number of the last acknowledged write. It is undefined after a `--force`, when the next write sets a new
+   * baseline.
+   */
   #acknowledged: number | undefined = 0
   #isForced = false
 
@@ -32,7 +35,7 @@ export class Truth {
     return this.#writes === 0
   }
 
-  /** @throws Violation */
+  /** Checks that at most one guest runs, and lets each running guest write. @throws Violation */
   check(): void {
     const { hosts, world } = this.#site
     if (this.#isForced && this.#isAgreed()) {
@@ -50,14 +53,17 @@ export class Truth {
     for (const { driver } of hosts) if (driver.runs) driver.write()
   }
 
-  /** @returns The number of the write. @throws Violation */
+  /**
+   * Acknowledges a write to a disk. @returns The number of the write. @throws Violation if the disk lacks the last
+   * acknowledged write.
+   */
   acknowledge({ name }: Machine, { last }: Disk): number {
     if (!this.#isForced && last !== (this.#acknowledged ?? last))
       throw new Violation('no lost write', `${this.#acknowledged} was acknowledged, and ${name} has ${last}`)
     return (this.#acknowledged = ++this.#writes)
   }
 
-  /** The disk of a VM that an operator has sent back to a recovery point. */
+  /** Returns the disk of a VM that an operator has restored to a recovery point. */
   restore(origin: string): Disk {
     return { last: (this.#acknowledged = ++this.#writes), origin }
   }
@@ -78,7 +84,10 @@ export class Truth {
     else this.#site.moment('taken over')
   }
 
-  /** All peers have applied one log, which has the terms of the only host with a grant. */
+  /**
+   * Returns whether all peers have applied the same log, and the only host with a grant has the disks and the fence
+   * that this log asks for.
+   */
   #isAgreed(): boolean {
     const { hosts, logs, machines } = this.#site
     const log = machines[0]?.log

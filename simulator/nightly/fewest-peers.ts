@@ -1,16 +1,16 @@
 /** Searches for a smaller mesh in which a seed fails in the same way. */
 
-/** Each is a whole run, which takes up to half a minute. */
+/** The most attempts. Each attempt is a whole run, which takes up to half a minute. */
 const TRIES_MAX = 8
 
-/** The broken rule, without the observation. */
+/** Returns the name of the broken rule from a failure's text. */
 const ruleOf = (why: string): string => why.split(':')[0] ?? ''
 
 /**
- * Halves the part that is left to search. Whether a seed fails is not a matter of size alone, so the result is small and not
- * always the smallest.
+ * Bisects for the fewest peers with which a seed breaks the same rule. Whether a seed fails is not a matter of size
+ * alone, so the result is small and not always the smallest.
  *
- * @param attempt Runs the seed with that many peers. @returns Why it failed; empty if it held.
+ * @param attempt Runs the seed with that many peers, and returns why it failed, or an empty string if it passed.
  */
 export function fewestPeers(peers: number, why: string, attempt: (peers: number) => string): number {
   let [held, failed] = [0, peers]

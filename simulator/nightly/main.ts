@@ -1,6 +1,7 @@
 /**
- * `npm run nightly -- --minutes N`: walks through all simulations with new seeds, each twice, which must give equal hashes.
- * A folder keeps what failed until it holds, and the summary. Exit status: 0 all held, 1 something failed, 2 usage.
+ * `npm run nightly -- --minutes N`: walks through all simulations with new seeds, each twice, which must give equal
+ * hashes. A folder keeps the summary, and each failed seed until it passes. Exit status: 0 all passed, 1 something
+ * failed, 2 usage.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
@@ -14,7 +15,10 @@ import { SUBJECTS } from './subjects.ts'
 import { summary } from './summary.ts'
 import { makeFolder } from '../../storage/files/system/folders.ts'
 
-/** Seeds of one day: more than any night runs of one subject, so that each night has new ones. */
+/**
+ * The number of seeds reserved for each day. No night runs that many seeds of one simulation, so each night has new
+ * seeds.
+ */
 const SEEDS_A_DAY = 10_000
 const DAY_MS = 86_400_000
 const PROGRESS_MS = 5_000

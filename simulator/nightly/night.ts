@@ -1,11 +1,11 @@
 /**
- * Walks through all subjects until the time is over, each seed twice on one thread. First it repeats what earlier nights found
- * and kept.
+ * Runs all simulations in turn until the time is over, each seed twice on one thread. It first repeats the seeds that
+ * failed in earlier nights.
  */
 import type { Thread } from '../batch.ts'
 import type { Smaller, Subject } from './subjects.ts'
 
-/** A seed that failed, or that did not repeat exactly. It is kept until it holds. */
+/** A seed that failed, or whose two runs differed. It is kept until it passes. */
 export type Fault = {
   readonly subject: string
   readonly seed: number
@@ -24,7 +24,7 @@ type Walked = {
 export type Night = {
   readonly subjects: ReadonlyMap<string, Walked>
   readonly faults: readonly Fault[]
-  /** Kept faults that hold now. */
+  /** The seeds that failed in earlier nights and pass now. */
   readonly mended: readonly Fault[]
 }
 
@@ -33,13 +33,13 @@ export type Terms = {
   readonly firstSeed: number
   readonly kept: readonly Fault[]
   readonly threads: readonly Thread[]
-  /** No seed is begun after it returns true. */
+  /** Returns whether the time is over, after which no further seed is started. */
   readonly isOver: () => boolean
   /** Called after each seed. */
   readonly onSeed: (night: Night) => void
 }
 
-/** A fault of one kind says no more in its tenth seed than in its third. */
+/** The most failed seeds of one simulation that are shrunk. Further seeds with the same fault would reveal nothing new. */
 const FAULTS_PER_SUBJECT_MAX = 3
 
 export async function walk(terms: Terms): Promise<Night> {
@@ -93,7 +93,7 @@ export async function walk(terms: Terms): Promise<Night> {
     }
   }
   await Promise.all(threads.map(lane))
-  // What the time did not suffice to repeat is still open.
+  // Earlier failures that there was no time to repeat stay on the list.
   night.faults.push(...again.map(({ fault }) => fault))
   return night
 }

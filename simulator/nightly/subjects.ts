@@ -1,4 +1,7 @@
-/** What a night walks through: every scenario of whole peers, and the Raft cores under random faults and in each scenario. */
+/**
+ * The simulations of a nightly run: the chain, every scenario of whole peers, and the Raft cores under random faults
+ * and in each scenario.
+ */
 import { type Thread, runHere } from '../batch.ts'
 import { CHAIN, printFinding } from '../chain/kind.ts'
 import { PEERS } from '../peers.ts'
@@ -10,11 +13,11 @@ import { SCENARIOS } from '../scenarios.ts'
 import { fewestPeers } from './fewest-peers.ts'
 
 type Outcome = {
-  /** Empty when the seed held. */
+  /** The reason why the seed failed, or an empty string if it passed. */
   readonly why: string
   readonly hash: string
   readonly cpuMs: number
-  /** How often each moment was reached. */
+  /** How often the run reached each of the situations that its scenario is meant to cover. */
   readonly moments: Readonly<Record<string, number>>
 }
 

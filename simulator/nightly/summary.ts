@@ -1,4 +1,4 @@
-/** The one text that a night leaves: what failed comes first, with the command that repeats it. */
+/** Writes the summary of a nightly run. Failures come first, each with the command that repeats it. */
 import type { Fault, Night } from './night.ts'
 
 export type About = {
@@ -8,7 +8,10 @@ export type About = {
   readonly minutes: number
 }
 
-/** Below this many seeds a moment that was never reached may be chance. */
+/**
+ * The number of seeds from which a situation that no seed reached is reported. With fewer seeds, missing it may be
+ * chance.
+ */
 const MOMENTS_AFTER_SEEDS = 20
 
 export function summary({ day, commit, firstSeed, minutes }: About, night: Night): string {

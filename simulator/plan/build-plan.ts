@@ -1,4 +1,4 @@
-/** Makes a plan of mesh.yaml and its tables: fills in defaults, and checks that every name refers to something. */
+/** Builds a plan from mesh.yaml and its CSV tables: fills in defaults, and checks that every name refers to something. */
 import { counted, several, type Table, type Telling } from './faults.ts'
 import { planEvents } from './events.ts'
 import { planLinks } from './links.ts'
@@ -11,7 +11,7 @@ import { type Places, planSites, type Site, unknownName } from './sites.ts'
 
 const JITTER = 0.1
 const VM_MIB = 1_024
-/** Of one plan. */
+/** The most VMs in one plan. */
 const VMS_MAX = 4_096
 
 export function buildPlan(
@@ -46,7 +46,7 @@ function plannedSite(site: Site): PlannedSite {
   return planned
 }
 
-/** The names in tables of round trips, in their order there. */
+/** Returns the names of the sites in the tables of round trips, in their order there. */
 function sitesIn({ links }: MeshFile, tables: ReadonlyMap<string, Table>, telling: Telling): string[] {
   const names = new Map<string, string>()
   for (const { csv } of links) {
@@ -93,7 +93,8 @@ function planLines(file: MeshFile, places: Places, telling: Telling): SharedLine
       telling.fault(path, `no site hangs on ${name}: it needs \`sites\`, or sites with \`line: ${name}\``)
   }
   return [...used].map(([name, sites]) => {
-    // What sites name as their line is their only way. What is said to connect some with the others is not.
+    // A line that sites name as their own is their only uplink, so by default its failure isolates each of them. A line
+    // that lists `sites` only connects that group to the other sites.
     const { alone, sites: connected } = rows.get(name) ?? {}
     return { name, sites, alone: alone ?? connected === undefined }
   })

@@ -1,4 +1,7 @@
-/** What `godwit sim check` prints: a network in a few lines, so that a person sees whether it was understood. */
+/**
+ * Formats the output of `godwit sim check`: a short summary of a planned network, so that a person sees whether the
+ * file was understood.
+ */
 import { humanBytes } from '../../node/cli/output/human.ts'
 import { counted, several } from './faults.ts'
 import type { MeshPlan, PlannedEvent, PlannedSite, SharedLine } from './mesh-plan.ts'
@@ -32,7 +35,7 @@ export function describePlan({ notes, plan }: Pick<ReadPlan, 'notes' | 'plan'>):
   return `${plan.name}: ${counted(sites.length, 'site')}, ${counted(peers, 'peer')}, ${counted(vms.length, 'VM')}\n${text.join('')}`
 }
 
-/** A line for sites that are alike; where those are many, for the sites of an area. */
+/** Returns one line of text for each group of identical sites, or for each area if there are too many such groups. */
 function sitesOf(sites: readonly PlannedSite[]): string[] {
   const grouped = (keyOf: (site: PlannedSite) => unknown): PlannedSite[][] => {
     const groups = new Map<string, PlannedSite[]>()
@@ -103,7 +106,7 @@ function lineOf({ alone, name, sites }: SharedLine, all: number): string {
   return `if ${name} fails: ${several(sites)} ${reach}`
 }
 
-/** One line for VMs of the same row. */
+/** Returns one line of text for the VMs of each `vms` entry in mesh.yaml. */
 function vmsOf({ vms }: MeshPlan): string[] {
   const sites = new Map<string, string[]>()
   for (const { name, site } of vms) {
@@ -113,7 +116,7 @@ function vmsOf({ vms }: MeshPlan): string[] {
   return [...sites].map(([name, at]) => `${name}: ${at.length} at ${several([...new Set(at)])}`)
 }
 
-/** One line for VMs that are protected alike. */
+/** Returns one line of text for each group of VMs with the same protection. */
 function protectionsOf({ vms }: MeshPlan): string[] {
   const said = Map.groupBy(vms, ({ failover, protect }) => {
     const { isSynchronous, replicas = [], rpoMs } = protect ?? {}
@@ -158,7 +161,7 @@ function eventsOf({ events, lines }: MeshPlan): string[] {
   return events.length > EVENTS_SHOWN ? [...shown, `and ${events.length - EVENTS_SHOWN} more`] : shown
 }
 
-/** `1 h 30 min` */
+/** Formats a duration, for example as `1 h 30 min`. */
 export function timeOf(ms: number): string {
   const parts = [
     [Math.floor(ms / 3_600_000), 'h'],

@@ -1,4 +1,4 @@
-/** The events of a plan: what they name is looked up, and what happens several times is written out. */
+/** Builds the events of a plan: it resolves the names of their targets, and expands repeated events. */
 import { type Path, several, type Telling } from './faults.ts'
 import type { MeshFile } from './mesh-file.ts'
 import type { PlannedEvent, PlannedImage, PlannedVm, SharedLine } from './mesh-plan.ts'
@@ -9,7 +9,7 @@ type Row = MeshFile['events'][number]
 type Kind = PlannedEvent['kind']
 
 const KINDS = ['cut', 'power', 'restart', 'pull', 'move'] as const satisfies readonly Kind[]
-/** What a person can read in a report. */
+/** The most events in a plan. A person could not read more in a report. */
 const EVENTS_MAX = 2_048
 
 type Named = {
@@ -18,7 +18,10 @@ type Named = {
   readonly vms: readonly PlannedVm[]
 }
 
-/** Lines for areas that are cut as a whole are added to `lines`. */
+/**
+ * Returns the plan's events in order of time. For each area that is cut off as a whole, it adds a shared line to
+ * `lines`.
+ */
 export function planEvents(
   rows: readonly Row[],
   named: Named,
@@ -74,7 +77,7 @@ function checkKeys(row: Row, kind: Kind, path: Path, telling: Telling): void {
 
 type Refuse = (why: string) => string[]
 
-/** Names in the plan of what an event is about. */
+/** For each kind of event, a function that resolves the typed target to names in the plan. */
 const TARGETS: Readonly<
   Record<Kind, (typed: string, named: Named, lines: SharedLine[], refuse: Refuse) => string[]>
 > = {
@@ -93,7 +96,7 @@ const TARGETS: Readonly<
       )
     if (found.length === 1) return found
     if (found.length === places.sites.length) return found
-    // What connects an area with the others is a line that nobody has named.
+    // Cutting off an area is modelled as the failure of an implicit shared line between that area and the other sites.
     lines.push({ name: labelOf(typed), sites: found, alone: false })
     return [labelOf(typed)]
   },
@@ -116,7 +119,7 @@ const TARGETS: Readonly<
   },
 }
 
-/** `hq/2` is the second peer of hq. */
+/** Resolves a name to sites, or to one peer: `hq/2` is the second peer of the site hq. */
 function hostOrSites(typed: string, places: Places): string[] | undefined {
   const [site = '', peer] = typed.split('/')
   const found = places.find(site)

@@ -1,10 +1,10 @@
-/** What the parts of the reader tell: mistakes with their place, and what they filled in. */
+/** The types with which the parsers of mesh.yaml report errors with their location, and the assumptions that they made. */
 import type { Cell, Row } from '../../node/base/typed-table.ts'
 
-/** Of a value in mesh.yaml. */
+/** The path of a value in mesh.yaml. */
 export type Path = readonly (string | number)[]
 
-/** A table that mesh.yaml names or holds. */
+/** A CSV table that mesh.yaml refers to or contains inline. */
 export type Table = {
   readonly path: Path
   readonly file: string
@@ -12,15 +12,18 @@ export type Table = {
   readonly rows: readonly Row[]
 }
 
-/** The first fault ends the reading, by an exception: what follows it may be far over every bound. */
+/**
+ * The receiver of errors and notes. The first error ends parsing with an exception, because the rest of the input may
+ * be far over every limit.
+ */
 export type Telling = {
   fault(path: Path, why: string): void
   cellFault(table: Table, cell: Cell, why: string): void
-  /** An assumption, or something that was left out. */
+  /** Records an assumption that was made, or input that was ignored. */
   note(text: string): void
 }
 
-/** `kiel, husum and 3 more` */
+/** Formats a list of names, for example as `kiel, husum and 3 more`. */
 export function several(names: readonly string[], shown = 3): string {
   const rest = names.length - shown
   if (rest > 0) return `${names.slice(0, shown).join(', ')} and ${rest} more`

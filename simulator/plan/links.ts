@@ -1,4 +1,7 @@
-/** Round trip and loss of each pair of sites, from what the file says of sites, areas and measured pairs. */
+/**
+ * Computes the round trip and packet loss of each pair of sites, from the file's values for sites, areas and measured
+ * pairs.
+ */
 import { counted, several, type Path, type Table, type Telling } from './faults.ts'
 import type { LinkRow, MeshFile } from './mesh-file.ts'
 import { labelOf } from './names.ts'
@@ -60,7 +63,10 @@ function applyRow(row: LinkRow, path: Path, around: Dependencies): void {
   if (loss !== undefined) losses.say(a, b, loss)
 }
 
-/** Of a pair that was measured in both directions, or several times, the mean counts. */
+/**
+ * Applies a table of measured round trips. For a pair that was measured in both directions, or several times, it uses
+ * the mean.
+ */
 function applyTable(table: Table, { losses, places, telling, times }: Dependencies): void {
   const unknown = new Map<string, number>()
   const pairs = new Map<string, { readonly a: Found; readonly b: Found; readonly all: MeasuredPair[] }>()
@@ -93,9 +99,9 @@ const mean = (values: readonly number[]): number =>
 /** A value for each pair of sites, in both directions the same. */
 class Pairs {
   readonly #size: number
-  /** By `a * size + b`. */
+  /** The value of each pair, at the index `a * size + b`. */
   readonly #values: Float64Array
-  /** How specific what is said of a pair is; -1 while nothing is. */
+  /** The specificity of the entry that set each pair's value, or -1 while the pair has no value. */
   readonly #ranks: Int8Array
 
   constructor(size: number) {
@@ -104,7 +110,10 @@ class Pairs {
     this.#ranks = new Int8Array(size * size).fill(-1)
   }
 
-  /** A site is more specific than an area. Of two that are equal, the later counts. */
+  /**
+   * Sets the value of all pairs between `a` and `b`. An entry for a site overrides an entry for an area. Among equally
+   * specific entries, the later entry wins.
+   */
   say(a: Found, b: Found, value: number): void {
     const rank = a.rank + b.rank
     for (const one of a.sites)
@@ -130,9 +139,12 @@ class Pairs {
   }
 }
 
-/** Without a stated value: the pings of both sites, else the value for the whole network, else the shortest way over other sites. */
+/**
+ * Returns the matrix of round trips. A pair without a stated value gets the sum of both sites' pings, or else the value
+ * for the whole network, or else the shortest path through other sites.
+ */
 function fillTimes({ roundTrip }: MeshFile, sites: readonly Site[], times: Pairs, telling: Telling): Matrix {
-  // By areas, where sites have one.
+  // The notes name each pair by its areas, if the sites have areas.
   const estimated: string[] = []
   const assumed: string[] = []
   const ways = roundTrip === undefined ? shortestWays(times, sites.length) : undefined
@@ -157,7 +169,10 @@ function fillTimes({ roundTrip }: MeshFile, sites: readonly Site[], times: Pairs
   return matrix
 }
 
-/** Floyd and Warshall, over the pairs of which something is said. */
+/**
+ * Returns the shortest paths between all sites, by the Floyd-Warshall algorithm over the pairs with a stated round
+ * trip.
+ */
 function shortestWays(times: Pairs, size: number): Matrix {
   const ways = Array.from({ length: size }, (_, a) =>
     Array.from({ length: size }, (__, b) => (a === b ? 0 : (times.of(a, b) ?? Infinity))),

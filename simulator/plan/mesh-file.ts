@@ -1,6 +1,6 @@
 /**
- * The form of mesh.yaml, in which operators describe a network. docs/reference/network-file.md prints its table from here: `description` is what a
- * key means, `as` how its value is written, `otherwise` what holds without it.
+ * The schema of mesh.yaml, in which operators describe a network. docs/reference/network-file.md prints its table from
+ * here: `description` is what a key means, `as` how its value is written, and `otherwise` its default.
  */
 import { z } from 'zod'
 import { DEFAULT_RPO } from '../../node/vm/protection.ts'
@@ -17,15 +17,18 @@ import {
 } from './units.ts'
 import { parseHours } from '../../protocols/rate/schedule.ts'
 
-/** A round trip for each pair of more sites is more than a person reads, and a run with them takes hours. */
+/**
+ * The most sites in a plan. With more sites, no person would read the round trips of all pairs, and a run would take
+ * hours.
+ */
 export const SITES_MAX = 256
-/** Each simulated peer takes megabytes of memory, and a core's time for its messages. */
+/** The most peers in a plan. Each simulated peer takes megabytes of memory, and CPU time for its messages. */
 export const PEERS_MAX = 1_024
-/** Peers of one site, VMs of one row, and repetitions of an event. */
+/** The limit on the peers of one site, the VMs of one row, and the repetitions of an event. */
 export const COUNT_MAX = 256
 const ENTRIES_MAX = 1_024
 
-/** For the table of keys. */
+/** Returns the metadata of a key for the table in the reference manual. */
 const about = (description: string, as = 'text', otherwise = '') => ({ description, as, otherwise })
 
 /** A number with its unit. */
@@ -47,22 +50,22 @@ const rates = written.transform((text, context) => {
 })
 
 const name = z.string().min(1).max(NAME_LENGTH_MAX)
-/** A single one needs no brackets. */
+/** A list of names. A single name, or names separated by commas, need no brackets. */
 const names = z.preprocess(
   (value) => (typeof value === 'string' ? value.split(',').map((each) => each.trim()) : value),
   z.array(name).min(1).max(ENTRIES_MAX),
 )
 const count = z.int().min(1).max(COUNT_MAX)
-/** A table in the place of a list. */
+/** Lets the file name of a CSV table stand in place of a list. */
 const orTable = <S extends z.ZodType>(schema: S) =>
   z.preprocess((value) => (typeof value === 'string' ? [{ csv: value }] : value), schema)
-/** As in the configuration. YAML 1.2 reads yes and no as text. */
+/** A boolean that also accepts `yes` and `no`, as the peer's configuration does. YAML 1.2 reads those words as text. */
 const boolean = z.preprocess(
   (value) => (value === 'yes' ? true : value === 'no' ? false : value),
   z.boolean(),
 )
 
-/** What can be said of a site, in its row, in a column of a table, or in `defaults`. */
+/** The settings of a site, which may appear in its row, in a column of a table, or in `defaults`. */
 const siteValues = {
   area: name
     .optional()
@@ -149,7 +152,7 @@ const siteRow = z.strictObject({
   ...siteValues,
 })
 
-/** A name alone is a site, too. */
+/** An entry of `sites`, which may also be just a name. */
 const site = z.preprocess((value) => (typeof value === 'string' ? { name: value } : value), siteRow)
 
 const link = z.strictObject({
@@ -315,7 +318,7 @@ export type SiteRow = z.output<typeof siteRow>
 export type SiteValues = MeshFile['defaults']
 export type LinkRow = z.output<typeof link>
 
-/** Keys as people call them, with ours. */
+/** Maps other names that people use for keys to the keys of this schema. */
 export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   rtt: ['ping', 'roundTrip'],
   latency: ['ping', 'roundTrip'],

@@ -1,6 +1,6 @@
-/** Names of sites, VMs and images as a mesh has them: DNS labels, whatever a spreadsheet calls them. */
+/** Converts the names of sites, VMs and images, as a spreadsheet may have them, to the DNS labels that a mesh needs. */
 
-/** Letters that Unicode does not take apart. */
+/** ASCII replacements for the letters that Unicode normalisation does not decompose. */
 const LETTERS: Readonly<Record<string, string>> = {
   ß: 'ss',
   æ: 'ae',
@@ -13,7 +13,10 @@ const LETTERS: Readonly<Record<string, string>> = {
   ı: 'i',
 }
 
-/** `Kiel Ost` is `kiel-ost`, `Skövde #2` is `skovde-2`, and `Москва` is `xn--80adxhks`. Empty if no letter or digit is left. */
+/**
+ * Converts a name to a DNS label: `Kiel Ost` to `kiel-ost`, `Skövde #2` to `skovde-2`, and `Москва` to `xn--80adxhks`.
+ * The result is empty if no letter or digit is left.
+ */
 export function labelOf(typed: string): string {
   if (/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/.test(typed)) return typed
   const words = typed
@@ -25,6 +28,6 @@ export function labelOf(typed: string): string {
     .replaceAll(/[^\p{L}\p{M}\p{N}]+/gu, '-')
     .replaceAll(/^-+|-+$/g, '')
   if (/^[a-z0-9-]*$/.test(words)) return words
-  // As domain names spell the letters of other scripts.
+  // Letters of other scripts are encoded with Punycode, as in domain names.
   return URL.parse(`http://${words}/`)?.hostname ?? ''
 }

@@ -11,7 +11,10 @@ type Protected = Pick<PlannedVm, 'failover' | 'protect'>
 const LAN = /^(lan|local|yes|true)$/i
 const NONE = /^(|none|no|false)$/i
 
-/** @returns What a VM of this row gets at a site. */
+/**
+ * Validates the protection of one `vms` entry. @returns A function that gives the protection of the entry's VM at a
+ * site.
+ */
 export function planProtection(
   { failover, protect }: MeshFile['vms'][number],
   path: Path,
@@ -48,7 +51,10 @@ export function planProtection(
   }
 }
 
-/** A site that `defaults` names as the witness has none itself. */
+/**
+ * Resolves a site's `witness` setting. A site that is named as its own witness, as happens through `defaults`, gets no
+ * witness.
+ */
 export function planWitness(
   { name, witness = '' }: Site,
   places: Places,
@@ -63,7 +69,7 @@ export function planWitness(
   return {}
 }
 
-/** What the file asks for, and its sites cannot give. */
+/** Adds notes about protection that the file asks for, but for which a site lacks hosts or a witness. */
 export function noteGaps(sites: readonly PlannedSite[], vms: readonly PlannedVm[], telling: Telling): void {
   const having = (is: (vm: PlannedVm) => boolean): PlannedSite[] =>
     sites.filter(({ name }) => vms.some((vm) => vm.site === name && is(vm)))

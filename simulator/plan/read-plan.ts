@@ -14,20 +14,26 @@ import { parseTable } from '../../node/base/typed-table.ts'
 
 export type ReadPlan = {
   readonly plan: MeshPlan
-  /** As they were read, mesh.yaml first. */
+  /** The texts of all files that were read, mesh.yaml first. */
   readonly files: readonly { readonly name: string; readonly text: string }[]
   /** What was assumed or left out, a sentence each. */
   readonly notes: readonly string[]
 }
 
-/** A matrix for 256 sites has a quarter of it. */
+/** The largest file that is read. A matrix of round trips for 256 sites takes a quarter of this size. */
 const BYTES_MAX = 1024 * 1024
-/** Of all tables, each as often as it is named: lists of all pairs of 256 sites, in both directions and with remarks. */
+/**
+ * The most cells in all tables, counting a table once for each reference to it. This allows a list of all pairs of 256
+ * sites, in both directions and with remarks.
+ */
 const CELLS_MAX = 400_000
-/** Ends `buildPlan`. */
+/** The error that is thrown to end `buildPlan` at the first mistake. */
 const FAULT = new Error('the plan has a fault')
 
-/** @param path relative to `cwd`; tables are relative to the folder of the file */
+/**
+ * Reads a plan from a file. @param path The file's path, relative to `cwd`. Paths of tables are relative to the file's
+ * folder.
+ */
 export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   const files: { name: string; text: string }[] = []
   const read = (file: string): string | Uint8Array => {
@@ -44,7 +50,7 @@ export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   }
 }
 
-/** @param read gives the content of a table that the text names */
+/** Parses a plan from the text of mesh.yaml. @param read Returns the content of a table that the text names. */
 export function parsePlan(
   text: string | Uint8Array,
   file: string,
@@ -52,7 +58,8 @@ export function parsePlan(
   files: ReadPlan['files'] = [],
 ): Outcome<ReadPlan> {
   const form = { code: 'CONFIG_INVALID', file, text, bytesMax: BYTES_MAX, synonyms: SYNONYMS } as const
-  // The tables are read between two passes, because mistakes in names are found only with them.
+  // The file is parsed twice. The first pass finds the tables to read, and the second pass needs those tables to check
+  // names.
   const first = parseYaml({ ...form, schema: meshFile })
   if (!first.ok) return first
   const tables = new Map<string, Table>()
@@ -110,7 +117,7 @@ const tablesIn = ({ links, sites = [] }: MeshFile): [path: Path, csv: string][] 
 ]
 
 function tableFrom(csv: string, path: Path, read: (file: string) => string | Uint8Array): Table | Failure {
-  // A table may stand in the file itself.
+  // A value of several lines is an inline table, not a file name.
   if (csv.includes('\n')) return { path, file: path.join(' '), isInline: true, rows: parseTable(csv) }
   let content: string | Uint8Array
   try {
@@ -120,7 +127,7 @@ function tableFrom(csv: string, path: Path, read: (file: string) => string | Uin
     const isMissing = failure.code === 'IO' && failure.why.includes('ENOENT')
     return isMissing ? { code: 'NOT_FOUND', what: 'file', name: csv } : failure
   }
-  // The first bytes of a ZIP, which is what spreadsheets save without being asked for CSV.
+  // `PK` begins a ZIP file, which is what a spreadsheet program saves unless it is asked for CSV.
   if (/\.(xlsx?|ods|numbers)$/i.test(csv) || Buffer.from(content.slice(0, 2)).toString() === 'PK') {
     const why = 'is a workbook: save the table as CSV, and name that file'
     return { code: 'CONFIG_INVALID', file: csv, line: 1, column: 1, key: 'table', why }

@@ -17,7 +17,7 @@ export type MeasuredPair = {
 const TITLES = {
   from: /^(from|source|src|a|sitea|site1|von)$/,
   to: /^(to|destination|dest|dst|target|b|siteb|site2|nach)$/,
-  // Of several, the first one in this order.
+  // If several columns have one of these titles, the title that comes first in this list wins.
   roundTrip: [
     'ms',
     'rtt',
@@ -55,7 +55,7 @@ function fromList(table: Table, at: number, telling: Telling): MeasuredPair[] {
   const head = table.rows[at] ?? []
   const titles = head.map(({ text }) => titleOf(text))
   const column = (title: RegExp): number => titles.findIndex((each) => title.test(each.title))
-  // A title that is only a unit, such as `ms`, is no title with a unit.
+  // A title that is only a unit, such as `ms`, counts as the title itself and is not stripped as a unit.
   const times = TITLES.roundTrip.map((name) => titles.findIndex(({ title }) => title === name))
   const time = times.find((each) => each >= 0) ?? -1
   if (time < 0) {
@@ -77,7 +77,7 @@ function fromList(table: Table, at: number, telling: Telling): MeasuredPair[] {
   })
 }
 
-/** Three columns without titles. */
+/** Parses a list of three columns without known titles: two sites and their round trip. */
 function fromBareList(table: Table, telling: Telling): MeasuredPair[] | undefined {
   const isName = (cell: Cell | undefined): boolean =>
     cell !== undefined && !isEmpty(cell.text) && !isTime(cell)
@@ -92,7 +92,8 @@ function fromMatrix(table: Table, telling: Telling): MeasuredPair[] | undefined 
   const at = table.rows.findIndex((row) => row.filter(({ text }) => text !== '').length > 1)
   const rows = table.rows.slice(at + 1).filter((row) => row[0]?.text !== '')
   const typed = table.rows[at] ?? []
-  // Some programs leave out the corner, and where spaces separate columns an empty one is none.
+  // The matrix's top-left cell may be missing. Some programs omit it, and an empty cell disappears when spaces separate
+  // the columns.
   const isWithoutCorner = rows.some((row) => row[0]?.text.toLowerCase() === typed[0]?.text.toLowerCase())
   const head = isWithoutCorner ? [undefined, ...typed] : typed
   const names = new Set(head.slice(1).map((cell) => cell?.text.toLowerCase()))
@@ -101,11 +102,12 @@ function fromMatrix(table: Table, telling: Telling): MeasuredPair[] | undefined 
   const rowNames = new Set(rows.map((row) => row[0]?.text.toLowerCase()))
   const titled = new Map(head.toReversed().map((cell) => [cell?.text.toLowerCase(), cell]))
   return rows.flatMap((row) => {
-    // Names in the first row are in the order of the network.
+    // The name's cell is taken from the header row, because the positions of those cells determine the order of the
+    // sites.
     const from = titled.get(row[0]?.text.toLowerCase()) ?? row[0]
     return row.slice(1).flatMap((cell, index) => {
       const to = head[index + 1]
-      // A column of remarks.
+      // A column that has no times and is not named after a site holds remarks, and is skipped.
       if (!isTime(cell) && !rowNames.has(to?.text.toLowerCase())) return []
       return pairOf(table, telling, from, to, cell)
     })
@@ -133,7 +135,7 @@ function pairOf(
   const loss = lost === undefined || isEmpty(lost.text) ? undefined : parseShare(lost.text)
   if (lost !== undefined && loss !== undefined && 'why' in loss)
     telling.cellFault(table, lost, `${lost.text} ${loss.why}`)
-  // Half of a matrix is often filled with zeros.
+  // A zero counts as not measured, because half of a matrix is often filled with zeros.
   if ('why' in ms || ms.value === 0) return []
   return [
     { from, to, roundTripMs: ms.value, loss: loss !== undefined && 'value' in loss ? loss.value : undefined },

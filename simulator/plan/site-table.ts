@@ -26,14 +26,14 @@ const TITLES: Readonly<Record<Key, RegExp>> = {
 const UNIT =
   /(?<![\s_([,-])[\s_([,-]+(?:in\s+)?([kmg]bits?(?:\/s)?|[kmg]bps|[kmg]b\/s|ms|%|percent|[kmgt]i?b)[\s)\]]*$/i
 
-/** `Down (Mbit/s)`, `rtt_ms`: a title, and the unit of the numbers below it. */
+/** Splits a column heading such as `Down (Mbit/s)` or `rtt_ms` into its title and the unit of the numbers below it. */
 export function titleOf(text: string): { readonly title: string; readonly unit: string } {
   const [all = '', unit = ''] = UNIT.exec(text) ?? []
   const title = text.slice(0, text.length - all.length).toLowerCase()
   return { title: title.replaceAll(/[^\p{L}\p{N}]/gu, ''), unit }
 }
 
-/** What tables have where nothing was measured. */
+/** Returns whether a cell is empty or has a common placeholder for a value that was not measured. */
 export const isEmpty = (text: string): boolean =>
   /^([-–—*x?]?|-1|n\/?a|nan|null|none|inf|timeout|unreachable)$/i.test(text)
 
@@ -65,7 +65,7 @@ export function siteRows(table: Table, telling: Telling): TableSite[] {
     let name: Cell | undefined
     for (const [column, cell] of row.entries()) {
       const { key, unit = '' } = columns[column] ?? {}
-      // Among numbers an x means that nothing was measured.
+      // An x usually means that nothing was measured, but in the `metered` column it means yes.
       const isTicked = key === 'metered' && YES.test(cell.text)
       if (key === undefined || values[key] !== undefined || (isEmpty(cell.text) && !isTicked)) continue
       if (key === 'name') name ??= cell
@@ -97,7 +97,7 @@ const NO = /^(false|no|n|off|0|nein|falsch|unmetered)$/i
 const yesOrNo = (typed: string) =>
   YES.test(typed) || NO.test(typed) ? { value: YES.test(typed) } : { why: 'must be yes or no' }
 
-/** A number alone in a column of losses is refused, because 0.5 could be a share or a percentage. */
+/** The parser for each column. A loss without a unit is refused, because 0.5 could be a fraction or a percentage. */
 const READ: Readonly<
   Record<Exclude<Key, 'name'>, (typed: string) => { readonly value: unknown } | { readonly why: string }>
 > = {

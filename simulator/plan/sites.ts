@@ -1,4 +1,7 @@
-/** The sites of a plan, from the rows of mesh.yaml and of tables; and what a name in the rest of the file refers to. */
+/**
+ * Builds the sites of a plan from the rows of mesh.yaml and of its tables, and resolves the names of sites and areas in
+ * the rest of the file.
+ */
 import { nearest } from '../../node/base/config/yaml.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { several, type Path, type Table, type Telling } from './faults.ts'
@@ -14,10 +17,13 @@ export type Site = Omit<PlannedSite, 'witness'> & {
   readonly line: string
 }
 
-/** Indices of sites. `rank`: 2 for one site, 1 for an area, 0 for all of them. */
+/**
+ * The indexes of the sites that a name refers to. `rank` is the name's specificity: 2 for one site, 1 for an area, and
+ * 0 for all sites.
+ */
 export type Found = { readonly sites: readonly number[]; readonly rank: 0 | 1 | 2 }
 
-/** `shop-07` and `Shop 7` are the same. */
+/** Returns the lookup key of a name, which is the same for `shop-07` and `Shop 7`. */
 const keyOf = (typed: string): string => labelOf(typed).replaceAll(/(?<=^|-)0+(?=\d)/g, '')
 
 export class Places {
@@ -37,7 +43,7 @@ export class Places {
     }
   }
 
-  /** A site, or else an area. `all` is every site. */
+  /** Looks a name up as a site, or else as an area. The name `all` means every site. */
   find(typed: string): Found | undefined {
     const site = this.#sites.get(keyOf(typed))
     if (site !== undefined) return { sites: [site], rank: 2 }
@@ -46,7 +52,10 @@ export class Places {
     return keyOf(typed) === 'all' ? { sites: this.#all, rank: 0 } : undefined
   }
 
-  /** The sites that these names mean, each once. @param path Of the list of names. */
+  /**
+   * Returns the sites that these names refer to, without duplicates. @param path The path of the list in mesh.yaml, for
+   * errors.
+   */
   findAll(names: readonly string[], path: Path, telling: Telling): number[] {
     const lists = names.map((typed, index) => {
       const found = this.find(typed)
@@ -56,7 +65,7 @@ export class Places {
     return [...new Set([...new Set(lists)].flat())]
   }
 
-  /** Why a name is refused. */
+  /** Returns the error message for an unknown name. */
   unknown(typed: string, what = 'site or area', others: readonly string[] = []): string {
     const areas = [...this.#areas.values()].map(({ name }) => name)
     return unknownName(typed, what, [...this.sites.map(({ name }) => name), ...areas, ...others])
@@ -80,12 +89,15 @@ type Named = {
   readonly typed: string
   readonly group: string
   readonly values: SiteValues
-  /** Of a row about this site alone. */
+  /** Whether these values come from a row about this site alone. */
   readonly isOne: boolean
   readonly refuse: (why: string) => void
 }
 
-/** `found`: names of sites in tables of round trips, for a file without `sites`. */
+/**
+ * Builds the plan's sites. `found` has the site names from the tables of round trips, which are used if the file has no
+ * `sites`.
+ */
 export function planSites(
   { defaults, sites }: MeshFile,
   tables: ReadonlyMap<string, Table>,
@@ -93,7 +105,8 @@ export function planSites(
   telling: Telling,
 ): Places {
   const rows = sites ?? [{ names: [...found] }]
-  // Before the rows are written out. One about a single site may mean a site of another row.
+  // The limit is checked before the rows are expanded. A row about a single site is not counted, because it may refer
+  // to a site of another row.
   const count = rows.reduce((sum, row: SiteRow) => sum + (row.count ?? row.names?.length ?? 0), 0)
   if (count > SITES_MAX) telling.fault(['sites'], `${count} sites, over ${SITES_MAX}`)
   const named = joined(rows.flatMap((row, at) => namesOf(row, ['sites', at], tables, telling)))
@@ -122,7 +135,10 @@ export function planSites(
   return new Places(all, groups)
 }
 
-/** One for each site. A row about one site changes what an earlier row or table says of several. */
+/**
+ * Merges the entries into one for each site. A row about a single site overrides the values from an earlier row or
+ * table about several sites.
+ */
 function joined(named: readonly Named[]): Named[] {
   const sites = new Map<string, Named>()
   for (const each of named) {
@@ -141,7 +157,7 @@ function joined(named: readonly Named[]): Named[] {
   return [...sites.values()]
 }
 
-/** A new `rate` also takes the place of `down` and `up`. */
+/** Returns `values` overridden by `by`. A new `rate` also replaces `down` and `up`. */
 const changed = (values: SiteValues, by: SiteValues): SiteValues => ({
   ...values,
   ...(by.rate !== undefined && { down: undefined, up: undefined }),
