@@ -25,7 +25,10 @@ import { Workspace } from './workspace.ts'
 export type ConversionTerms = {
   readonly container?: ContainerTerms | undefined
   readonly signal?: AbortSignal
-  /** Bytes from a registry. Once they are equal the conversion has begun; of an archive both are 0. */
+  /**
+   * Reports the bytes downloaded from a registry. Once both numbers are equal, the conversion has begun. For an archive
+   * both are 0.
+   */
   readonly onPulled?: (doneBytes: number, totalBytes: number) => void
 }
 
@@ -33,20 +36,24 @@ type Converted = {
   readonly path: string
   readonly container: ContainerImage
   readonly notes: readonly string[]
-  /** Deletes the file. */
+  /** Deletes the converted file. */
   readonly close: () => Promise<void>
 }
 
 const MIB = 1024 ** 2
 /**
- * Each file begins at a block, where the swarm finds it again in another version. Attributes are not shared: their table would be in the
- * order of this host's folders.
+ * The options of mkfs.erofs. Each file's data begins at a block boundary, so that the swarm finds the same blocks in
+ * another version of the image. Extended attributes are not shared between files, because their table would depend on
+ * this host's directory order.
  */
 const EROFS = ['--quiet', '-U00000000-0000-0000-0000-000000000001', '-Enoinline_data', `-x${2 ** 31 - 1}`]
-/** The time of the file system: the year 2100, because later times of files are cut to it. */
+/** The build time of the file system. It is the year 2100, because later file times are clamped to the build time. */
 const SOURCE_DATE_EPOCH = '4102444800'
 
-/** Leaves nothing when it fails. @param source An archive, or `docker://…` */
+/**
+ * Converts a container to an image file, and leaves no files behind if it fails. @param source An archive, or
+ * `docker://…`
+ */
 export async function convert(
   scratch: string,
   source: Archive | string,
@@ -59,7 +66,7 @@ export async function convert(
     const { digest, root, run } = await (typeof source === 'string'
       ? pull(work, source, terms, onPulled)
       : unpackArchive(work, source, terms))
-    // A link would lead the next steps to the files of this host.
+    // The root must not be a symbolic link, which would lead the next steps to the files of this host.
     if (!(await lstat(work.path(root))).isDirectory()) throw refusal('its root is no folder')
     const settings = encoded({ godwitContainer: 1, ...run, ...(await accountsIn(work.path(root))) })
     const changes = new Set<string>()
@@ -87,7 +94,10 @@ export async function convert(
   }
 }
 
-/** Of thousands of accounts only root and the image's own user are kept. The others can be named by their numbers. */
+/**
+ * Encodes the settings. If they are too large because of thousands of accounts, only root and the image's own user are
+ * kept. Other users can still be named by their numeric ids.
+ */
 function encoded(settings: ContainerSettings): Buffer {
   const [user, group] = settings.user.split(':')
   const users = settings.users.filter(({ name, uid }) => uid === 0 || name === user || String(uid) === user)
@@ -102,21 +112,27 @@ function encoded(settings: ContainerSettings): Buffer {
   return bytes
 }
 
-/** Newer versions take this host's page size, and a host with smaller pages could not mount that. Older ones have no such option. */
+/**
+ * Returns the option that sets a block size of 4 KiB, if mkfs.erofs has it. Newer versions default to this host's page
+ * size, which a host with smaller pages could not mount. Older versions have no such option.
+ */
 async function blockSize(work: Workspace): Promise<string[]> {
   const hasOption = await work.run(['mkfs.erofs', '-b4096', '--version']).then(Boolean, () => false)
   return hasOption ? ['-b4096'] : []
 }
 
-/** `changes`: gets notes for the operator. */
+/** The options of `settle`. `changes` collects notes for the operator. */
 type Settling = { readonly begunMs: number; readonly changes: Set<string>; readonly signal: AbortSignal }
 
-/** Deletes devices, which the runtime provides, and cuts LOGIN_RECORDS. Folders that have the time of this conversion get the time 0. */
+/**
+ * Normalizes an unpacked tree. Deletes device nodes, which the runtime provides, and truncates oversized login records
+ * (LOGIN_RECORDS). Folders that were modified by this conversion get the time 0.
+ */
 async function settle(folder: Buffer, terms: Settling): Promise<void> {
   const { begunMs, changes, signal } = terms
   signal.throwIfAborted()
   const { mtimeMs } = await lstat(folder)
-  // A name need not be UTF-8.
+  // Names are read as latin1 to preserve their bytes, because a name need not be UTF-8.
   for await (const entry of await opendir(folder, { encoding: 'latin1' })) {
     const path = Buffer.concat([folder, Buffer.from(`/${entry.name}`, 'latin1')])
     if (entry.isDirectory()) await settle(path, terms)
@@ -126,7 +142,8 @@ async function settle(folder: Buffer, terms: Settling): Promise<void> {
     } else if (entry.isFile() && LOGIN_RECORDS.path.test(String(path)) && (await cut(path)))
       changes.add(`/var/log/${entry.name} has lost the last logins of users with ids above 57,000`)
   }
-  // Builders round to whole seconds, also upwards.
+  // A time in whole seconds comes from the image, even if it falls into this conversion: image builders round to
+  // seconds, sometimes upwards.
   const isOwn = mtimeMs >= begunMs && mtimeMs <= Date.now() + 1 && mtimeMs % 1_000 !== 0
   const time = new Date(isOwn ? 0 : mtimeMs)
   await lutimes(folder, time, time)
@@ -141,8 +158,8 @@ async function cut(path: Buffer): Promise<boolean> {
 }
 
 /**
- * umoci sets a file's extended attributes in a random order, which EROFS would keep. Those that steer an overlay are dropped. Node has no
- * calls for them.
+ * A Perl script that rewrites each file's extended attributes in sorted order, and drops those that control overlayfs.
+ * umoci sets attributes in a random order, which EROFS would keep. Node has no API for extended attributes.
  */
 const SORT_ATTRIBUTES = String.raw`
   my ($set, $get, $list, $remove) = (${OWN_ARCH === 'arm64' ? '6, 9, 12, 15' : '189, 192, 195, 198'});

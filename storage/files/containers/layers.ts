@@ -26,7 +26,7 @@ import type { Workspace } from './workspace.ts'
 export type Unpacked = { readonly root: string; readonly run: RunSettings; readonly digest: string }
 
 export const OWN_ARCH = archNamed(process.arch) ?? 'x86-64'
-/** That of an archive, that of the image, and room for two more. */
+/** The limit on nested indexes: one for an archive, one for the image, and two to spare. */
 const INDEXES_MAX = 4
 
 export const digestOf = (content: Buffer | string): string => `sha256:${hash('sha256', content)}`
@@ -55,7 +55,7 @@ export async function readBlob(work: Workspace, { folder, path }: Blobs, digest:
   return verified(content, digest)
 }
 
-/** Deletes the blobs. */
+/** Checks the layers of an image and unpacks them into one tree. It deletes the downloaded blobs. */
 export async function unpackLayers(
   work: Workspace,
   blobs: Blobs,
@@ -84,7 +84,10 @@ export async function unpackLayers(
 
 const CHECKED_BLOBS = 'checked/blobs/sha256'
 
-/** umoci gets exactly the bytes that were checked, and needs to know no compression. */
+/**
+ * Decompresses and checks a layer into a plain tar file. So umoci gets exactly the bytes that were checked, and need
+ * not support the compression.
+ */
 async function copyLayer(
   work: Workspace,
   { folder, path }: Blobs,

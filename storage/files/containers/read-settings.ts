@@ -4,7 +4,10 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { type ContainerSettings, decodeSettings, SETTINGS_BYTES } from '../../images/container-settings.ts'
 import { openContent } from '../export/image-content.ts'
 
-/** @throws GodwitError IMAGE_INVALID if it has none, CHUNK_MISSING if its end is not on this peer. */
+/**
+ * Returns the container settings at the end of an image. @throws GodwitError IMAGE_INVALID if the image has no
+ * settings, CHUNK_MISSING if its end is not on this peer.
+ */
 export async function readSettings(
   stores: Parameters<typeof openContent>[0],
   image: ImageId,

@@ -19,7 +19,7 @@ type OnPulled = (doneBytes: number, totalBytes: number) => void
 const PULLED = 'pulled'
 const PROGRESS_MS = 500
 
-/** What to do about skopeo's words. */
+/** Hints for the operator, each with a pattern that matches an error message of skopeo. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [/HTTP response to HTTPS/, '--insecure allows plain HTTP'],
   [/x509:/, '--ca names a file with the certificate of its CA'],
@@ -74,7 +74,10 @@ export async function pull(
   return { ...(await unpackLayers(work, { folder: PULLED, path: '.' }, manifest, terms.arch)), digest }
 }
 
-/** The file has no name by the time it has the password, so nothing is left of it after a crash. */
+/**
+ * Writes the registry login to an open file for skopeo. The file is unlinked before the password is written, so a crash
+ * leaves no password behind.
+ */
 async function authFile(
   work: Workspace,
   host: string,
@@ -95,7 +98,10 @@ async function authFile(
   }
 }
 
-/** A caller never gets the logins of this host's root. */
+/**
+ * Returns skopeo's flags for TLS and login. Without a login it passes `no-creds`, so that a caller never uses the
+ * stored logins of this host's root.
+ */
 async function flagsOf(work: Workspace, { ca, insecure = false, login }: ContainerTerms): Promise<string[]> {
   const flags = [`tls-verify=${!insecure}`, login === undefined ? 'no-creds' : `authfile=${PASSED_FILE}`]
   if (ca === undefined) return flags
@@ -104,11 +110,14 @@ async function flagsOf(work: Workspace, { ca, insecure = false, login }: Contain
   return [...flags, 'cert-dir=certificates']
 }
 
-/** The host's settings as Go reads them: it knows neither `all_proxy` nor curl's defaults. */
+/**
+ * Returns the host's proxy and CA settings as environment variables for skopeo. Go programs know neither `all_proxy`
+ * nor curl's defaults.
+ */
 function environment(host: string, refused: (why: string) => GodwitError): NodeJS.ProcessEnv {
   const settings = webSettings()
   const proxyOf = (kind: string): string | undefined => {
-    // Layers may come from other servers, so skopeo applies the exceptions.
+    // `no_proxy` is ignored here and left to skopeo, because layers may come from other servers than the registry.
     const proxy = proxyFor(new URL(`${kind}://${host}`), { ...settings, no_proxy: '', NO_PROXY: '' })
     if (proxy === undefined) return undefined
     const login =
@@ -128,7 +137,10 @@ function environment(host: string, refused: (why: string) => GodwitError): NodeJ
   }
 }
 
-/** Counts what skopeo has written. Ends it when the registry is silent, or sends more than its manifest says. */
+/**
+ * Counts the bytes that skopeo has written. Aborts skopeo if the registry stops sending, or sends more than the
+ * manifest says.
+ */
 class Watch {
   totalBytes = 0
   readonly signal: AbortSignal
@@ -152,7 +164,7 @@ class Watch {
     }
     this.signal = AbortSignal.any([work.signal, abort.signal])
     this.#onPulled = onPulled
-    // skopeo renames its files meanwhile.
+    // Errors in counting are ignored, because skopeo renames its files meanwhile.
     this.#timers = [silence, setInterval(() => void bytesIn(work).then(count, () => {}), PROGRESS_MS)]
   }
 

@@ -1,11 +1,14 @@
-/** Reads the unpacked files of a container. Links are followed as they would be inside it, so none leads to a file of this host. */
+/**
+ * Reads the unpacked files of a container. Symbolic links are resolved as they would be inside the container, so no
+ * link leads to a file of this host.
+ */
 import { lstat, open, readFile, readlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { LINKS_FOLLOWED_MAX, stepsOf } from '../../images/container-archives.ts'
 import { type ContainerArch, type ContainerSettings, idOf } from '../../images/container-settings.ts'
 import { DOCUMENT_BYTES_MAX, refusal, type RunSettings } from '../../images/oci.ts'
 
-/** Its path on this host. Undefined unless it is a regular file. */
+/** Resolves a path inside the container to a path on this host. Returns `undefined` unless it leads to a regular file. */
 export async function fileInside(root: string, path: string): Promise<string | undefined> {
   const rest = stepsOf(path)
   let [place, followed] = ['/', 0]
@@ -50,19 +53,22 @@ export async function accountsIn(root: string): Promise<Pick<ContainerSettings, 
 }
 
 const INIT = '/sbin/init'
-/** What makes an init shut down. Others get SIGPWR, as in LXC. */
+/** The signal that shuts down each init system. Other init systems get SIGPWR, as in LXC. */
 const STOP_SIGNALS = new Map([
   ['systemd', 'SIGRTMIN+3'],
   ['busybox', 'SIGUSR2'],
 ])
-/** By `e_machine` of ELF. A host for x86-64 also runs i386. */
+/** The architecture for each value of ELF's `e_machine`. i386 maps to x86-64, whose hosts also run it. */
 const MACHINES = new Map<number, ContainerArch>([
   [3, 'x86-64'],
   [62, 'x86-64'],
   [183, 'arm64'],
 ])
 
-/** How to run a root file system. @param otherwise If its programs do not show their architecture. */
+/**
+ * Returns the settings for running a root file system. @param otherwise The architecture to assume if the file system's
+ * programs do not reveal it.
+ */
 export async function systemIn(root: string, otherwise: ContainerArch): Promise<RunSettings> {
   const init = await fileInside(root, INIT)
   return {

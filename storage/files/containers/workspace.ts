@@ -1,6 +1,6 @@
 /**
- * The folder of one conversion, and the programs that work in it. Only root can enter it, because it gets setuid files of strangers.
- * The programs end with the peer, whose next start deletes the folder.
+ * The folder of one conversion, and the programs that work in it. Only root can enter the folder, because untrusted
+ * setuid files are unpacked into it. The programs end with the peer, whose next start deletes the folder.
  */
 import { chmod, mkdtemp, statfs } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
@@ -12,7 +12,7 @@ import { DOCUMENT_BYTES_MAX, refusal } from '../../images/oci.ts'
 import type { Parts } from '../import/byte-stream.ts'
 import { startProgram } from '../workers/subprocess.ts'
 
-/** Debian's package of each. */
+/** The external programs, each with the Debian package that provides it. */
 const TOOLS = {
   skopeo: 'skopeo',
   umoci: 'umoci',
@@ -26,11 +26,11 @@ type Words = readonly [keyof typeof TOOLS, ...string[]]
 
 type ToolTerms = {
   readonly env?: NodeJS.ProcessEnv
-  /** The program finds this open file at PASSED_FILE. */
+  /** An open file that the program can read at the path PASSED_FILE. */
   readonly fd?: number
   readonly isUnprivileged?: boolean
   readonly signal?: AbortSignal
-  /** Makes the error of the program's last words. */
+  /** Builds the error to throw from the program's last error message. */
   readonly failure?: (said: string) => GodwitError
 }
 
@@ -40,7 +40,7 @@ const NOT_FOUND = 127
 const SPACE_CHECK_MS = 250
 
 export class Workspace {
-  /** Cancelled, or the disk is nearly full. */
+  /** A signal that aborts when the conversion is cancelled, or the disk is nearly full. */
   readonly signal: AbortSignal
   readonly #folder: string
   readonly #abort = new AbortController()
@@ -60,7 +60,7 @@ export class Workspace {
     if (process.getuid?.() !== 0)
       throw refusal('the files of a container have many owners, so only a peer that runs as root converts it')
     const folder = await mkdtemp(resolve(scratch, 'container-'))
-    // Without an inherited setgid bit.
+    // This clears a setgid bit that the folder may have inherited.
     await chmod(folder, 0o700)
     return new Workspace(folder, signal)
   }
@@ -69,14 +69,17 @@ export class Workspace {
     return join(this.#folder, ...names)
   }
 
-  /** @throws GodwitError DISK_FULL before the disk is full: guests write to it as well. */
+  /**
+   * Checks that `bytes` more fit on the disk. @throws GodwitError DISK_FULL if they would use up the reserve, because
+   * guests write to this disk too.
+   */
   async needs(bytes: number): Promise<void> {
     const { bavail, blocks, bsize, ffree, files } = await statfs(this.#folder)
     if (bavail - bytes / bsize < blocks * DISK_RESERVE_SHARE || ffree < files * DISK_RESERVE_SHARE)
       throw this.#full()
   }
 
-  /** Resolves with the program's output. */
+  /** Runs a program, and returns its standard output. */
   async run(words: Words, terms?: ToolTerms): Promise<Buffer> {
     const parts: Uint8Array[] = []
     let bytes = 0
@@ -94,7 +97,7 @@ export class Workspace {
   ): Parts {
     signal.throwIfAborted()
     const [tool] = words
-    // The umask decides the mode of folders that an archive does not list.
+    // The umask is fixed, because it decides the mode of folders that an archive does not list.
     const line = [
       ...(isUnprivileged ? AS_NOBODY : []),
       '--pdeathsig',
@@ -112,7 +115,7 @@ export class Workspace {
       timeout: CONTAINER_TOOL_MS,
       signal,
     })
-    // Output that is not read would keep it from closing.
+    // An abort destroys the output stream, because unread output would keep the child process from closing.
     if (child.stdout)
       addAbortSignal(
         signal,
@@ -122,7 +125,7 @@ export class Workspace {
     try {
       yield* child.stdout as Parts
     } catch {
-      // Its status has the reason.
+      // A stream error is ignored, because the program's exit status gives the reason below.
     }
     const { startError, status, stderr } = await ended
     signal.throwIfAborted()
@@ -133,7 +136,7 @@ export class Workspace {
     throw failure?.(said) ?? refusal(`${tool}: ${said}`)
   }
 
-  /** By a program: a tree may have a million files. */
+  /** Deletes files and folders. It runs `rm`, because a tree may have a million files. */
   async remove(...names: string[]): Promise<void> {
     await this.run(['rm', '-rf', '--', ...names], { signal: new AbortController().signal })
   }

@@ -22,21 +22,28 @@ import type { Stores } from '../import/ingest.ts'
 
 export type DeltaStores = Stores & { readonly chunks: Pick<FileChunkStore, 'beginDeltas' | 'salvage'> }
 
-/** The reads go through the disk in order, so they need the same one or two chunks of a delta again and again. */
+/**
+ * The number of chunks that are cached for each delta. Reads go through the disk in order, so they need the same one or
+ * two chunks again and again.
+ */
 const KEPT_CHUNKS = 2
 
-/** The longest chain that a host makes has three quarters of these pieces. They take 64 MiB of memory. */
+/**
+ * The most extents in a chain of deltas, which take 64 MiB of memory. The longest chain that a host makes has three
+ * quarters of this number.
+ */
 const PIECES_MAX = 4 * DELTA_EXTENTS_MAX
 
 export class DeltaReader {
-  /** What the deltas have together, ascending. Each block is that of the newest delta that has it. */
+  /** The extents that the deltas cover together, in ascending order. Each block comes from the newest delta that has it. */
   readonly pieces: readonly Piece[]
   readonly #deltas: readonly ImageContent[]
   readonly #base: ImageContent | undefined
 
   /**
-   * @param deltas The oldest first.
-   * @param base Without it, the blocks that no delta has read as zeros.
+   * Opens a chain of `deltas`, which are given oldest first. Without a `base`, blocks that are in no delta read as
+   * zeros.
+   *
    * @throws GodwitError IMAGE_INVALID; CHUNK_MISSING if the store has lost the table of a delta.
    */
   static async open(
@@ -67,7 +74,7 @@ export class DeltaReader {
     this.#base = base
   }
 
-  /** @returns The parts of `into` that the store has lost. */
+  /** Reads the disk at `position` into `into`. Returns the parts of `into` whose data the store has lost. */
   async read(position: number, into: Uint8Array): Promise<Extent[]> {
     const lost: Extent[] = []
     const fill = async (start: number, end: number, from?: ImageContent, offset = start): Promise<void> => {
@@ -90,11 +97,11 @@ export class DeltaReader {
   }
 }
 
-/** The bytes of one image. */
+/** Reads byte ranges of one image. */
 class ImageContent {
   readonly #manifest: Manifest
   readonly #stores: DeltaStores
-  /** The chunks that were used last, by their index. */
+  /** A cache of the most recently used chunks, keyed by their index. */
   readonly #kept = new Map<number, Promise<Remains>>()
 
   constructor(manifest: Manifest, stores: DeltaStores) {
@@ -108,7 +115,10 @@ class ImageContent {
     throw new GodwitError({ code: 'CHUNK_MISSING', image: this.#manifest.image, chunks: 1 })
   }
 
-  /** Leaves `into` as it is where the image has zeros, or has ended. @returns The parts of `into` that the store has lost. */
+  /**
+   * Reads the image at `position` into `into`, which is left unchanged where the image has zeros or has ended. Returns
+   * the parts of `into` whose data the store has lost.
+   */
   async read(position: number, into: Uint8Array): Promise<Extent[]> {
     const { chunkBytes } = this.#manifest
     const end = position + into.length

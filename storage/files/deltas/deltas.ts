@@ -17,11 +17,14 @@ import { type ImportOptions, ingestRanges } from '../import/ingest.ts'
 import { type DeltaStores, DeltaReader } from './delta-reader.ts'
 
 type Options = Pick<ImportOptions, 'onProgress' | 'pace' | 'signal'> & {
-  /** Called before each part is stored. It may end the work by throwing. */
+  /** A check for free space that runs before each part is stored. It may end the work by throwing. */
   readonly checkRoom?: () => Promise<void>
 }
 
-/** @param read Reads the disk. */
+/**
+ * Stores a delta with the given layout in the chunk store. @param read Reads the disk from which the delta's blocks
+ * come.
+ */
 export async function storeDelta(
   layout: DeltaLayout,
   read: Read,
@@ -44,7 +47,10 @@ export async function storeDelta(
   return { image: manifest.image, bytes }
 }
 
-/** Makes one delta that does what these do one after the other. @throws GodwitError CHUNK_MISSING, IMAGE_INVALID */
+/**
+ * Joins `deltas` into one delta that has the same effect as applying them in order. @throws GodwitError CHUNK_MISSING,
+ * IMAGE_INVALID
+ */
 export async function joinDeltas(
   deltas: DiskState,
   diskBytes: number,

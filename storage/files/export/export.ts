@@ -19,18 +19,24 @@ import {
 import { fileFailure, writeWhole } from '../system/durable.ts'
 
 export type ExportOptions = {
-  /** Bytes of the disk, done and in total. Chunks of zeros count as done. */
+  /** Reports the bytes of the disk that are done, and the total. Chunks of zeros count as done. */
   readonly onProgress?: (doneBytes: number, bytes: number) => void
   readonly signal?: AbortSignal
-  /** Gives the content for the chunk at an index, if that is damaged or missing. Without it such a chunk fails the export. */
+  /**
+   * Returns substitute content for the chunk at `index` if that chunk is damaged or missing. Without this function,
+   * such a chunk fails the export.
+   */
   readonly standIn?: ((index: number) => Promise<Uint8Array>) | undefined
 }
 
-/** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
+/**
+ * The number of chunks that are read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of
+ * memory.
+ */
 const PARALLEL_CHUNKS = 8
-/** Ids looked up in the store at once. */
+/** The number of ids that are looked up in the store at once. */
 const LOOKUP_IDS = 4_096
-/** Damaged or missing chunks in a result; their number is always complete. */
+/** The most damaged or missing chunks that a result lists by id. Its counts always include all of them. */
 const NAMED_MAX = 1_000
 
 /**

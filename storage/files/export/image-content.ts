@@ -8,14 +8,14 @@ import { chunkAt, chunkCount, type Manifest } from '../../images/manifest.ts'
 
 export type ImageContent = {
   readonly bytes: number
-  /** Zeros behind the image's end. */
+  /** Reads a range of the image. Bytes beyond the image's end read as zeros. */
   read(position: number, length: number): Promise<Buffer>
 }
 
-/** File systems read a chunk in many small parts. */
+/** The size of the chunk cache, which is needed because file systems read a chunk in many small parts. */
 const CACHED_CHUNKS_MAX = 32
 
-/** The caller keeps the image from being deleted. */
+/** Opens an image for reading. The caller must keep the image from being deleted meanwhile. */
 export async function openContent(
   { chunks, manifests }: { readonly chunks: ChunkStore; readonly manifests: ManifestStore },
   image: ImageId,

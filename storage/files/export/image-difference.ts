@@ -1,4 +1,4 @@
-/** In which chunks an image differs from an earlier one, from their manifests alone. */
+/** Finds the chunks in which an image differs from an earlier image, from their manifests alone. */
 import { setImmediate } from 'node:timers/promises'
 import { chunkCount, type Manifest, nextContent } from '../../images/manifest.ts'
 import {
@@ -11,8 +11,9 @@ import {
 } from '../../images/merkle.ts'
 
 /**
- * Undefined when there are more than `most`, or the images cannot be compared: `to` has chunks of another size, or is the shorter
- * disk. What is equal costs no more than 8 bytes read for each MiB of the disk, and whole groups of 16 GiB cost nothing.
+ * Returns the indexes of the chunks that differ. Returns `undefined` if there are more than `most`, or the images
+ * cannot be compared: `to` has chunks of another size, or is the shorter disk. Equal regions cost at most 8 bytes read
+ * for each MiB of the disk, and equal groups of 16 GiB cost nothing.
  */
 export async function differenceOf(
   from: Manifest,
@@ -21,7 +22,8 @@ export async function differenceOf(
 ): Promise<number[] | undefined> {
   if (from.chunkBytes !== to.chunkBytes || from.bytes > to.bytes) return undefined
   const different: number[] = []
-  // The chunk in which the shorter disk ends has other bytes behind that end, though its hash may be the same.
+  // The chunk in which the shorter disk ends always counts as different. The longer disk has more bytes in that chunk,
+  // though the hash may be the same.
   const end = from.bytes % from.chunkBytes === 0 || from.bytes === to.bytes ? -1 : chunkCount(from) - 1
   for (let group = 0; group < groupCount(from); group++) {
     await setImmediate()
@@ -50,7 +52,8 @@ const topOf = ({ hashes }: Manifest, group: number): Uint8Array =>
 const BEFORE = Buffer.alloc(PART_CHUNKS * HASH_BYTES)
 
 function differentIn(from: Manifest, to: Manifest, part: number, end: number): number[] {
-  // The next call for any image reuses the buffer. Chunks behind the end of the shorter disk count as zeros.
+  // The hashes are copied, because the next call of `part` for any image reuses its buffer. Chunks beyond the end of
+  // the shorter disk count as zeros.
   BEFORE.fill(0, from.hashes.part(part).copy(BEFORE))
   const after = to.hashes.part(part)
   const isSame = BEFORE.compare(after, 0, after.length, 0, after.length) === 0

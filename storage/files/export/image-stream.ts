@@ -11,7 +11,7 @@ import { fileFailure, writeWhole } from '../system/durable.ts'
 import { contentOf, countMissing, type ExportOptions, materialise } from './export.ts'
 import { connectPipe } from '../import/pipe-source.ts'
 
-/** Chunks read ahead, with 2 MiB of memory. */
+/** The number of chunks that are read ahead, which take 2 MiB of memory. */
 const READ_AHEAD = 8
 
 /**
@@ -58,7 +58,7 @@ async function* rawParts(manifest: Manifest, chunks: ChunkStore, options: Export
   options.onProgress?.(manifest.bytes, manifest.bytes)
 }
 
-/** Its progress counts only data, because the holes of a disk take no time here. */
+/** Yields the image as a qcow2 file. Progress counts only data, because the holes of a disk take no time in this format. */
 async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: ExportOptions): Parts {
   const totalBytes = dataBytesOf(manifest)
   let doneBytes = 0
@@ -73,7 +73,7 @@ async function* qcow2Parts(manifest: Manifest, chunks: ChunkStore, options: Expo
 
 type Content = { readonly index: number; readonly content: Uint8Array }
 
-/** The chunks with content, in order. */
+/** Yields the chunks that are not all zeros, in order. */
 async function* contents(
   manifest: Manifest,
   chunks: ChunkStore,
@@ -89,7 +89,7 @@ async function* contents(
   const start = (): void => {
     if (next >= count) return
     const content = read(next)
-    // It may fail before its turn.
+    // This prevents an unhandled rejection if the read fails before it is awaited.
     content.catch(() => {})
     reading.push(content)
     next = nextContent(manifest, next + 1)

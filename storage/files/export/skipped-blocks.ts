@@ -1,4 +1,7 @@
-/** What an export with `--skip-damaged` writes in place of a damaged chunk: its sound blocks, and zeros for the others. */
+/**
+ * Builds the substitute that an export with `--skip-damaged` writes for a damaged chunk: its intact blocks, and zeros
+ * for the other blocks.
+ */
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { toPromise } from '../../images/answer-promise.ts'
 import type { BlockLists } from '../../images/block-lists.ts'
@@ -9,7 +12,10 @@ import type { Stores } from '../import/ingest.ts'
 
 type Sources = Stores & { readonly lists: BlockLists }
 
-/** @param onSkipped Gets each part of the disk for which the result has zeros. */
+/**
+ * Returns a damaged chunk with its bad blocks zeroed. @param onSkipped Receives each extent of the disk that was
+ * zeroed.
+ */
 export async function soundBlocksOf(
   sources: Sources,
   manifest: Manifest,
@@ -33,7 +39,10 @@ export async function soundBlocksOf(
   return content
 }
 
-/** A chunk's hash cannot tell which of its blocks is wrong. The block list of an image with the same chunk at that place can. */
+/**
+ * Returns the fingerprints of a chunk's blocks, from the block list of any image that has the same chunk at `index`.
+ * They show which blocks are wrong, which the chunk's hash cannot.
+ */
 async function fingerprintsFor(
   sources: Sources,
   id: ChunkId,

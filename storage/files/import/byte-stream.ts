@@ -1,21 +1,21 @@
-/** Reads a stream of bytes in parts of chosen sizes, and lets the start be looked at without taking it. */
+/** Reads a stream of bytes in parts of chosen sizes, and can peek at the next bytes without consuming them. */
 
 export type Parts = AsyncIterable<Uint8Array>
 
 export class ByteStream {
   readonly #parts: AsyncIterator<Uint8Array>
-  /** Received and not taken. */
+  /** The buffers that were received but not yet consumed. */
   #held: Buffer[] = []
   #heldBytes = 0
   #hasEnded = false
-  /** Bytes taken so far. */
+  /** The number of bytes consumed so far. */
   position = 0
 
   constructor(parts: Parts) {
     this.#parts = parts[Symbol.asyncIterator]()
   }
 
-  /** The next `bytes` without taking them; fewer only at the end. */
+  /** Returns the next `bytes` bytes without consuming them, or fewer at the end of the stream. */
   async peek(bytes: number): Promise<Buffer> {
     await this.#fill(bytes)
     if ((this.#held[0]?.length ?? 0) < Math.min(bytes, this.#heldBytes))
@@ -23,14 +23,17 @@ export class ByteStream {
     return (this.#held[0] ?? Buffer.alloc(0)).subarray(0, bytes)
   }
 
-  /** Fewer bytes only at the end. */
+  /** Consumes and returns the next `bytes` bytes, or fewer at the end of the stream. */
   async read(bytes: number): Promise<Buffer> {
     const taken = await this.peek(bytes)
     this.#drop(taken.length)
     return taken
   }
 
-  /** Fills `into`, and returns the number of bytes; fewer than fit only at the end. */
+  /**
+   * Fills `into`, and returns the number of bytes read. The number is smaller than `into` only at the end of the
+   * stream.
+   */
   async readInto(into: Uint8Array): Promise<number> {
     let at = 0
     while (at < into.length) {
@@ -42,7 +45,7 @@ export class ByteStream {
     return at
   }
 
-  /** The next part as it arrived, at most `bytesMax` of it; undefined at the end. */
+  /** Returns at most `bytesMax` of the next part that has arrived, or `undefined` at the end of the stream. */
   async next(bytesMax = Infinity): Promise<Buffer | undefined> {
     await this.#fill(1)
     const part = this.#held[0]?.subarray(0, bytesMax)
@@ -58,7 +61,7 @@ export class ByteStream {
     }
   }
 
-  /** The next `bytes` as a stream of their own. */
+  /** Yields the next `bytes` bytes as a stream of their own. */
   async *take(bytes = Infinity): Parts {
     for (let left = bytes; left > 0;) {
       const part = await this.next(left)

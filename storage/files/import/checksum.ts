@@ -1,10 +1,16 @@
-/** Compares a file with the checksum that its publisher gives, through the host's tool: a process of its own. */
+/**
+ * Compares a file with the checksum that its publisher gives. The host's sha256sum or sha512sum computes the sum in a
+ * separate process.
+ */
 import { createHash, type Hash } from 'node:crypto'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { fileFailure } from '../system/durable.ts'
 import { runToEnd } from '../workers/subprocess.ts'
 
-/** @param checksum `sha256:HEX` or `sha512:HEX`. @throws GodwitError IMAGE_INVALID with both sums when they differ */
+/**
+ * Verifies a file's checksum. @param checksum `sha256:HEX` or `sha512:HEX`. @throws GodwitError IMAGE_INVALID with both
+ * sums when they differ
+ */
 export async function checksumOf(
   path: string,
   checksum: string,
@@ -23,7 +29,7 @@ export async function checksumOf(
   compare(/^\\?([0-9a-f]+)/.exec(stdout.toString())?.[1] ?? '', checksum, label)
 }
 
-/** The same for bytes that pass by. */
+/** Returns a hash to feed with streamed bytes, and a `check` that throws if they do not match `checksum`. */
 export function passingSum(checksum: string): { hash: Hash; check(label: string): void } {
   const hash = createHash(checksum.split(':')[0] ?? '')
   return { hash, check: (label) => compare(hash.digest('hex'), checksum, label) }

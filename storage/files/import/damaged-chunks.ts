@@ -1,8 +1,10 @@
 /**
- * Keeps damage from spreading to the next image of a disk (`ingestRanges`). That image takes its unchanged chunks from an earlier one,
- * which the store may have lost, and its changed chunks from the disk, which may have a bad sector.
+ * Keeps damage from spreading to the next image of a disk (`ingestRanges`). That image takes its unchanged chunks from
+ * an earlier image, of which the store may have lost chunks, and its changed chunks from the disk, which may have a bad
+ * sector.
  *
- * Invariant: zeros never stand in silently for a block that could not be read. Its chunk is listed as damaged in the store.
+ * Invariant: zeros never stand in silently for a block that could not be read. Its chunk is listed as damaged in the
+ * store.
  */
 import { setImmediate } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -21,7 +23,7 @@ export type ReadAround = (position: number, into: Uint8Array) => Promise<readonl
 
 /** A disk with more unreadable chunks has failed as a whole, and so does its capture. */
 const UNREADABLE_CHUNKS_MAX = 1_024
-/** Chunks of a manifest that are looked at before other work gets a turn. */
+/** The number of manifest entries that are checked before yielding to the event loop. */
 const TURN_CHUNKS = 16_384
 
 type Source = { readonly base: Manifest; readonly changed: ChangedExtents; readonly read: ReadAround }
@@ -46,7 +48,10 @@ export class DamagedChunks {
       throw new GodwitError({ code: 'IO', path: this.#source.base.image, why: 'its disk cannot be read' })
   }
 
-  /** The disk may still have what the store has lost of the earlier image. That also mends all other images with such a chunk. */
+  /**
+   * Repairs damaged chunks of the earlier image from the disk, which may still have their content. That also repairs
+   * all other images with those chunks.
+   */
   async mendBase(toRead: ChunkSet): Promise<void> {
     const { base } = this.#source
     const damaged = new Set(await this.#salvage?.list())
@@ -62,7 +67,7 @@ export class DamagedChunks {
     }
   }
 
-  /** Gives the chunks that `read` could not read completely their ids. Call it when all chunks are in the draft. */
+  /** Sets the ids of the chunks that `read` could not read completely. Call it when all chunks are in the draft. */
   async settle(draft: Pick<ManifestDraft, 'set'>): Promise<void> {
     const salvage = this.#salvage
     if (salvage === undefined || this.#unreadable.size === 0) return
@@ -74,7 +79,10 @@ export class DamagedChunks {
     }
   }
 
-  /** An unreadable block that the guest has not written since the earlier image is taken from that image. */
+  /**
+   * Fills a chunk's unreadable blocks from the earlier image, except for blocks that the guest has written since that
+   * image.
+   */
   async #filled(index: number, read: Remains, written: Set<number>, salvage: Salvage): Promise<Remains> {
     const { base } = this.#source
     const { content } = read
@@ -92,7 +100,7 @@ export class DamagedChunks {
     return { content, lost: read.lost.filter(isLost) }
   }
 
-  /** The blocks of the unreadable chunks that have changed since the earlier image, by their number on the disk. */
+  /** Returns the disk block numbers, within the unreadable chunks, that have changed since the earlier image. */
   async #writtenBlocks(): Promise<Set<number>> {
     const { chunkBytes } = this.#disk
     const parts: Extent[] = []

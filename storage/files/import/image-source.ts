@@ -46,32 +46,32 @@ import { contentOf, entriesOf, FileInput, type Member, membersOf } from './tar.t
 import { unpack } from './unpacker.ts'
 
 export type SourceTerms = ConversionTerms & {
-  /** `raw` takes any bytes. */
+  /** The format of the source. `raw` accepts any bytes. */
   readonly format: ImageFormat | 'auto'
-  /** Names the source in errors, when it is not the path. */
+  /** The name of the source in error messages, if it differs from the path. */
   readonly label?: string
-  /** `sha256:HEX` or `sha512:HEX` of the file as it was published; empty: unknown. */
+  /** The checksum of the file as it was published, as `sha256:HEX` or `sha512:HEX`. It is empty if unknown. */
   readonly checksum?: string
-  /** Which file of an archive with several disks. */
+  /** The name of the file to import from an archive with several disks. */
   readonly file?: string
 }
 
 export type Claimed = {
   readonly source: ImageSource | { readonly kind: 'stream'; readonly stream: ByteStream }
-  /** For a stream: bytes of the source that were read, of all. 0 when the size is not known. */
+  /** For a stream, returns how many bytes of the source have been read. `totalBytes` is 0 if the size is unknown. */
   readonly progress?: () => { readonly doneBytes: number; readonly totalBytes: number }
-  /** Set if the source is a container that this peer has converted. */
+  /** The container's metadata, if the source is a container that this peer has converted. */
   readonly container?: ContainerImage | undefined
-  /** To tell the operator. */
+  /** Notes to show to the operator. */
   readonly notes: readonly string[]
-  /** @throws GodwitError when what was read is not what the source has: it changed, or its end is damaged. */
+  /** Checks the source after it was read. @throws GodwitError if the source changed meanwhile, or its end is damaged. */
   readonly confirm: () => Promise<void>
   release(): Promise<void>
 }
 
 const NOTHING = (): Promise<void> => Promise.resolve()
 
-/** @throws GodwitError IMAGE_INVALID with the reason. */
+/** Checks and opens the source of an image, and finds the disk in it. @throws GodwitError IMAGE_INVALID with the reason. */
 export async function claim(
   path: string,
   terms: SourceTerms,
@@ -89,7 +89,7 @@ export async function claim(
       opening.checks.push(pipe.confirm)
       return opening.stream(new ByteStream(pipe.parts), 0)
     }
-    // Before it is opened: opening a pipe would wait for its writer.
+    // The file's type is checked before the file is opened, because opening a pipe would wait for its writer.
     const found = await stat(path)
     if (found.isBlockDevice() && terms.container === undefined) return claimDevice(path, format, opening)
     if (!found.isFile())
@@ -103,7 +103,7 @@ export async function claim(
   })
 }
 
-/** What is opened on the way to the disk, and has to be closed and checked at the end. */
+/** Unwraps a source down to its disk, and tracks everything that has to be checked and closed at the end. */
 class Opening {
   readonly closers: (() => Promise<void> | void)[] = []
   readonly checks: (() => Promise<void>)[] = []
@@ -113,9 +113,9 @@ class Opening {
   readonly #terms: SourceTerms
   readonly #scratch: string | undefined
   #container: ContainerImage | undefined
-  /** The first that was found, from the outside. */
+  /** The outermost compression format of the source. */
   #outer: Packing | undefined
-  /** The packed file is too short to stand for more than an image may have. */
+  /** Whether the compressed file is too small to expand beyond the size limit of an image. */
   #isWithinBound = false
 
   constructor(label: string, terms: SourceTerms, scratch: string | undefined) {
@@ -146,7 +146,7 @@ class Opening {
     }
   }
 
-  /** A file that the operator named. */
+  /** Opens a file that the operator named, and finds the disk in it. */
   async file(path: string): Promise<Claimed['source']> {
     const file = await open(path, 'r')
     this.closers.push(() => file.close())
@@ -161,7 +161,7 @@ class Opening {
     return this.#inFile(file, path, { start: 0, length: before.size }, 0)
   }
 
-  /** @param depth Number of packings and archives around it. */
+  /** Finds the disk in a part of a file. @param depth The number of compression layers and archives around that part. */
   async #inFile(file: FileHandle, path: string, part: Extent, depth: number): Promise<Claimed['source']> {
     const head = await readAt(file, part.start, Math.min(HEAD_BYTES, part.length))
     const kind = inspect(this.#terms.format, head, part.length)
@@ -230,7 +230,7 @@ class Opening {
     if (kind.kind === 'tar') {
       const members = membersOf(stream, this.#label)
       const member = await this.#chosen(members, () => stream.peek(HEAD_BYTES), true)
-      // The rest is read at the end: it may have another disk, and shows that the archive is whole.
+      // The rest of the archive is read at the end, to detect a second disk and to prove that the archive is complete.
       this.checks.push(() => this.#checkRest(members, member, stream))
       return this.stream(new ByteStream(contentOf(member, stream, this.#label)), this.#deeper(depth))
     }
@@ -239,7 +239,7 @@ class Opening {
       throw this.#invalid(`a ${kind.format} image cannot be read from a stream`)
     const copy = await copyToScratch(this.#scratch, stream, this.#terms.signal)
     this.closers.push(copy.close)
-    // Nothing else is read of the stream.
+    // The stream's checks can run already, because only the copy is read from here on.
     await this.#confirmNow()
     const file = await open(copy.path, 'r')
     this.closers.push(() => file.close())
@@ -250,7 +250,10 @@ class Opening {
     for (const check of this.checks.splice(0).toReversed()) await check()
   }
 
-  /** A squashfs can also be the disk of a VM, so the operator has to say. */
+  /**
+   * Returns whether the source holds a container. A squashfs can also be the disk of a VM, so it counts as a container
+   * only if the operator says so.
+   */
   async #isContainer(kind: FileKind, head: (bytes: number) => Promise<Buffer>): Promise<boolean> {
     const { container, file = '', format } = this.#terms
     if (format !== 'auto' || kind.kind === 'packed') return false
@@ -282,11 +285,14 @@ class Opening {
     this.#isWithinBound = packed.part.length * RATIO_MAX[by] <= IMAGE_BYTES_MAX
     if (this.#isWithinBound) return
     const bytes = await leastUnpackedBytes(by, packed)
-    // An archive or a VHD adds a little to its disk.
+    // The limit has some slack, because an archive or a VHD is a little larger than its disk.
     if (bytes > IMAGE_BYTES_MAX + 1024 ** 3) throw this.#invalid(tooLarge(`at least ${bytes}`))
   }
 
-  /** A disk of mostly zeros is ordinary, so one packing may yield as much as a disk on this host can have. */
+  /**
+   * Limits the output of a decompressor, as a guard against decompression bombs. A disk of mostly zeros is ordinary, so
+   * a single compression layer may expand to the size of this host's disk.
+   */
   async #bounded(parts: Parts, by: Packing): Promise<Parts> {
     const outer = this.#outer
     if (outer !== undefined)
@@ -297,7 +303,10 @@ class Opening {
     return this.#inProportion(parts, Math.max(UNPACKED_BYTES_FREE, blocks * bsize), () => this.#invalid(why))
   }
 
-  /** Beyond `freeBytes`, bounds what comes out of a packing by the size of the source. */
+  /**
+   * Passes decompressed data on, and throws once it exceeds both `freeBytes` and UNPACKED_RATIO_MAX times the size of
+   * the source.
+   */
   async *#inProportion(parts: Parts, freeBytes: number, refusal: () => GodwitError): Parts {
     let bytes = 0
     for await (const part of parts) {
@@ -312,7 +321,7 @@ class Opening {
     if (length === REPACKED_BYTES_MAX && this.#sourceBytes() < length / 16) throw this.#packedTwice(outer)
   }
 
-  /** Of a stream without a size: as far as it was read. */
+  /** Returns the size of the source or, for a stream of unknown size, the bytes read so far. */
   #sourceBytes(): number {
     const { doneBytes = 0, totalBytes = 0 } = this.progress?.() ?? {}
     return Math.max(doneBytes, totalBytes)
@@ -324,7 +333,10 @@ class Opening {
     )
   }
 
-  /** The disk of an archive. @param isStream Only the first one is seen. */
+  /**
+   * Returns the archive member that is the disk. @param isStream Whether the archive is a stream, in which case the
+   * search stops at the first disk.
+   */
   async #chosen(
     members: AsyncGenerator<Member>,
     headOf: (member: Member) => Promise<Buffer>,
@@ -348,7 +360,7 @@ class Opening {
           : `it is an archive without a file named ${file}`,
       )
     if (second !== undefined) throw this.#unchosen(disks)
-    // A fixed VHD has a footer.
+    // The limit allows one more sector for the footer of a fixed VHD.
     if (first.bytes > IMAGE_BYTES_MAX + SECTOR_BYTES) throw this.#invalid(tooLarge(first.bytes))
     return first
   }
@@ -362,7 +374,7 @@ class Opening {
         others.push(member)
     }
     if (others.length > 0) throw this.#unchosen([chosen, ...others])
-    // What follows the archive belongs to the packed file, whose tool checks it.
+    // The bytes after the archive's end are read too, so that the decompressor can verify the whole compressed file.
     while ((await stream.next()) !== undefined);
   }
 
@@ -386,9 +398,9 @@ class Opening {
   }
 }
 
-/** A disk, packed as a file of an OVA, in an archive that is packed itself. */
+/** The limit on nested layers. It allows for a compressed disk in an OVA, inside an archive that is itself compressed. */
 const DEPTH_MAX = 4
-/** Files of an archive that are looked at. An archive of a file system has more, and no disk. */
+/** The most files of an archive that are examined. An archive with more files holds a file system, and no disk. */
 const FILES_MAX = 1_000
 const CHOICES_MAX = 16
 const DISK_NAME = /\.(raw|img|disk|dd|iso|bin|qcow2?|vmdk|vdi|vhdx?)(\.(gz|xz|zst|bz2))?$/i
@@ -400,7 +412,10 @@ function isDisk({ name, bytes }: Member, head: Buffer): boolean {
     : (kind.kind === 'disk' || kind.kind === 'packed') && DISK_NAME.test(name)
 }
 
-/** So much of an archive decides whether it holds a container: a stream cannot be read twice. */
+/**
+ * Only this many bytes at the start of an archive decide whether it holds a container, because a stream cannot be read
+ * twice.
+ */
 const GLANCE_BYTES = 2 * 1024 ** 2
 
 async function firstEntries(head: Buffer): Promise<{ name: string; isDisk: boolean }[]> {
@@ -409,7 +424,8 @@ async function firstEntries(head: Buffer): Promise<{ name: string; isDisk: boole
     for await (const entry of entriesOf(new ByteStream(Readable.from([head])), ''))
       found.push({ name: entry.name, isDisk: isDisk(entry, head.subarray(entry.start)) })
   } catch {
-    // The head may end in a header. Damage is reported when the archive is read.
+    // Errors are ignored, because `head` may end in the middle of a header. Real damage is reported when the archive is
+    // read.
   }
   return found
 }
@@ -451,7 +467,7 @@ async function claimDevice(
   format: ImageFormat | 'auto',
   { closers }: Opening,
 ): Promise<ImageSource> {
-  // The first bytes prove nothing: a guest may have written them.
+  // The format of a block device is never probed, because a guest may have written its first bytes.
   if (format !== 'auto' && format !== 'raw') throw invalid(path, 'a block device is read as raw')
   try {
     const held = await open(path, constants.O_RDONLY | constants.O_EXCL)

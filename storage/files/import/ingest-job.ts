@@ -22,16 +22,22 @@ export type Stores = {
   readonly chunks: ChunkStore & { readonly salvage?: Salvage }
   readonly manifests: ManifestStore
   readonly lists?: BlockLists
-  /** zstd level for new chunks. */
+  /** The zstd level for new chunks. */
   readonly level?: number
 }
 
 export type JobOptions = {
-  /** Takes the new chunks in place of the store's `put`: they stay where they were read. */
+  /**
+   * Registers new chunks by reference instead of the store's `put`, so that their data stays in the file from which it
+   * was read.
+   */
   readonly inPlace?: (chunks: readonly Located[]) => Promise<void>
-  /** Tells the worker where it can read these chunks by itself. If there is no answer, or a bad sector, they are read as usual. */
+  /**
+   * Returns where the worker can read these chunks by itself. If it returns `undefined`, or the worker hits a bad
+   * sector, the chunks are read as usual.
+   */
   readonly locate?: (chunks: readonly ChunkAt[]) => Promise<Overlaid | undefined>
-  /** The workers that run the jobs, in place of the shared ones. */
+  /** The worker pool that runs the jobs instead of the shared pool. */
   readonly workers?: PackPool
   /**
    * Called in any order for each chunk that is read and not zeros, with the fingerprints of its blocks
@@ -40,7 +46,8 @@ export type JobOptions = {
   readonly onFingerprints?: (index: number, fingerprints: Uint8Array) => void
   /**
    * Hashes the pieces of a torrent of the disk: a piece is one chunk or a power of two of them, at most
-   * PIECE_BYTES_MAX. `onPiece` gets the SHA-1 of each piece with content, in any order. Only for a whole import.
+   * PIECE_BYTES_MAX. `onPiece` gets the SHA-1 of each piece with content, in any order. This works only when a whole
+   * disk is imported.
    */
   readonly pieces?: {
     readonly bytes: number
@@ -54,11 +61,14 @@ type JobOf = {
   readonly from: Read | number
   readonly options: JobOptions
   readonly buffer: FrameBuffer
-  /** The chunk that an earlier image of the disk has at an index. */
+  /** Returns the chunk that an earlier image of the disk has at `index`. */
   readonly likeAt?: (index: number) => ChunkId | undefined
 }
 
-/** Each loop has one buffer. It is transferred to the worker with a job, filled with frames there, and transferred back. */
+/**
+ * The reusable buffer of one import loop. It is transferred to the worker with a job, filled with frames there, and
+ * transferred back.
+ */
 type FrameBuffer = { room: ArrayBuffer }
 
 /**
@@ -101,7 +111,7 @@ export async function runJob(
     for (const [index, sha1] of scanned.pieces ?? []) pieces?.onPiece(index, sha1)
     newChunks = await newChunksOf({ disk, job }, scanned.hashes, store, inProgress)
     if (newChunks.length === 0) return []
-    // In place only the first is packed, to estimate the frames of all.
+    // If chunks are stored by reference, only the first is compressed, to estimate the frame size of all.
     const wanted = newChunks.slice(0, inPlace && 1).map(({ at }) => at)
     const bases = await Promise.all(
       wanted.map((at) => baseIn(store, inPlace ? undefined : likeAt?.(job[at] as number))),
@@ -159,10 +169,13 @@ async function newChunksOf(
   return newChunks
 }
 
-/** A chunk to store: number `at` of its job. */
+/** A chunk to store. `at` is its position in its job. */
 type NewChunk = { readonly id: ChunkId; readonly length: number; readonly at: number }
 
-/** Reads into one buffer, which goes to the worker without a copy. Neighbouring chunks are read at once. */
+/**
+ * Reads the chunks into one buffer, which is transferred to the worker without a copy. Neighbouring chunks are read
+ * with one call.
+ */
 async function readAll(chunks: readonly ChunkAt[], read: Read): Promise<Uint8Array<ArrayBuffer>> {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
   noteBulk(bytes)

@@ -46,36 +46,39 @@ export type { Stores }
 
 export type Ingested = {
   readonly manifest: Manifest
-  /** Content of the chunks other than zeros. */
+  /** The total size of the chunks that are not all zeros. */
   readonly dataBytes: number
-  /** The part of it that the store did not have. */
+  /** The part of `dataBytes` that the store did not have. */
   readonly newBytes: number
-  /** Set if this peer has converted it from a container. */
+  /** The container's metadata, if this peer has converted the image from a container. */
   readonly container?: ContainerImage
-  /** To tell the operator. */
+  /** Notes to show to the operator. */
   readonly notes?: readonly string[]
 }
 
 export type ImportOptions = JobOptions & {
-  /** Bytes read, of those that have to be read. */
+  /** Reports the bytes read so far, and the total that has to be read. */
   readonly onProgress?: (doneBytes: number, bytes: number) => void
   /** Ends the import with the signal's reason. Chunks that are stored by then stay. */
   readonly signal?: AbortSignal
-  /** Each job is a turn of this pace. Without it the import runs at full speed. */
+  /** A throttle through which each job runs. Without it the import runs at full speed. */
   readonly pace?: Pace
-  /** Called before the image exists; if it throws, there is none. */
+  /** A last check before the image is created. If it throws, no image is created. */
   readonly confirm?: () => Promise<void>
 }
 
-/** A job consists of whole pieces, and each worker reads one job at once. */
+/** The largest torrent piece. A job consists of whole pieces, and each worker holds a whole job in memory. */
 const PIECE_BYTES_MAX = 16 * 1024 * 1024
 
-/** Ids in one look-up, so that other users of the store do not wait long. */
+/** The most ids in one look-up, so that other users of the store do not wait long. */
 const LOOKUP_IDS = 4_096
 
 type Wanted = SourceTerms & { readonly path: string; readonly chunkBytes?: number }
 
-/** Fails with IMAGE_INVALID if the source is no image, is in use, or changes while it is read. */
+/**
+ * Imports a whole image. Fails with IMAGE_INVALID if the source is not an image, is in use, or changes while it is
+ * read.
+ */
 export async function importImage(
   image: Wanted,
   reader: ImageReader,
@@ -102,7 +105,8 @@ export async function importImage(
           throw invalid(label, `its disk has ${bytes} bytes, not 1..${IMAGE_BYTES_MAX}`)
         const disk = { bytes, chunkBytes }
         const toRead = await chunksIn(opened.extents, disk, options)
-        // Before the first write, so that a disk with no room for even that is refused with the size.
+        // The total is reported before the first write. So an import onto a disk that is too full even for that write
+        // is refused with the size that it needs.
         options.onProgress?.(0, toRead.bytes)
         return told(await ingest({ disk, toRead, source: opened.content }, stores, confirmed))
       } finally {
@@ -114,7 +118,7 @@ export async function importImage(
   } catch (error) {
     const failure = readFailure(error, path)
     if (failure.code !== 'IMAGE_INVALID') return failed(failure)
-    // A tool names the file that it was given, which may be a copy.
+    // The error gets the source's name, because a tool names the file that it was given, which may be a temporary copy.
     return failed({ ...failure, path: label, why: withFile(failure.why, label) })
   }
 }
@@ -165,7 +169,10 @@ export async function ingestRanges(
   }
 }
 
-/** The disk that fills is the store's, and not that of what is read. */
+/**
+ * Converts an error to a failure that names the source. DISK_FULL keeps its own path, because the full disk is the
+ * store's and not the source's.
+ */
 function readFailure(error: unknown, source: string): Failure {
   const failure = failureOf(error)
   return failure.code === 'DISK_FULL' ? failure : fileFailure(error, source)
@@ -184,7 +191,7 @@ type Task = {
   readonly disk: DiskSize
   readonly toRead: ChunkSet
   readonly source: Content
-  /** Provides the chunks that are not read. */
+  /** The earlier image, which provides the chunks that are not read. */
   readonly base?: Manifest
   /** Runs of chunks that are zeros, whatever the base has. */
   readonly zeros?: readonly Extent[]
@@ -201,7 +208,8 @@ async function ingest(
   stores: Stores,
   options: ImportOptions,
 ): Promise<Ingested> {
-  // Known chunks are not stored again, and no manifest names them before the import ends.
+  // The hold keeps garbage collection from removing chunks that the import reuses. They are not stored again, and the
+  // new manifest names them only when the import ends.
   const hold = stores.chunks.hold()
   const { manifests } = stores
   try {
@@ -232,7 +240,10 @@ async function ingest(
   }
 }
 
-/** The base was deleted, so a collection may have taken the chunks that were not read. @throws GodwitError CHUNK_MISSING */
+/**
+ * Checks that the store has all chunks of a new image. If its base image was deleted meanwhile, garbage collection may
+ * have removed the chunks that were not read. @throws GodwitError CHUNK_MISSING
+ */
 async function confirmChunks(manifest: Manifest, chunks: Stores['chunks']): Promise<void> {
   const count = chunkCount(manifest)
   const damaged = new Set(await chunks.salvage?.list())
@@ -292,8 +303,8 @@ async function ingestChunks(
   try {
     if ('path' in source) file = await open(source.path)
     const from = 'path' in source ? (file as FileHandle).fd : source.read
-    // Two loops for each worker: while one stores frames, the other's job runs on the worker. A loop that fails ends
-    // the batches for all.
+    // Each worker has two loops: while one loop stores frames, the other loop's job runs on the worker. A loop that
+    // fails ends the shared iterator of jobs, and so all other loops.
     const loops = Array.from({ length: WORKERS * 2 }, () => work(from))
     const fault = (await Promise.allSettled(loops)).find((each) => each.status === 'rejected')
     if (fault !== undefined) throw fault.reason

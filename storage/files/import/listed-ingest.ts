@@ -1,7 +1,7 @@
 /**
- * Makes the next image of a disk together with its block list. The chunks that have changed are in memory at that moment, and the
- * fingerprints of the others are in the list of the earlier image. Reading the new image again for its list would cost several times as
- * much as making the image.
+ * Makes the next image of a disk together with its block list. The chunks that have changed are in memory at that
+ * moment, and the fingerprints of the other chunks are in the list of the earlier image. Reading the new image again
+ * for its list would cost several times as much as making the image.
  */
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
@@ -16,12 +16,21 @@ import { type Ingested, ingestRanges, type Stores } from './ingest.ts'
 
 type Arguments = Required<Parameters<typeof ingestRanges>>
 
-/** A list may take this share of the store's spare room. On a full disk all room is needed for the image itself. */
+/**
+ * The largest share of the store's spare space that a block list may take. On a full disk all space is needed for the
+ * image itself.
+ */
 const SPARE_SHARE_MAX = 1 / 8
-/** If a smaller share of the data has changed, copying the rest of the list would take longer than making the image. */
+/**
+ * The block list is made only if at least this share of the data has changed. Otherwise copying the rest of the list
+ * would take longer than making the image.
+ */
 const CHANGED_SHARE_MIN = 1 / 32
 
-/** Works like `ingestRanges`. If no list results, migration/block-dedup/list-upkeep.ts makes one later. */
+/**
+ * Works like `ingestRanges`, and also writes the new image's block list. If it skips the list,
+ * migration/block-dedup/list-upkeep.ts makes it later.
+ */
 export async function ingestListedRanges(
   disk: Arguments[0],
   read: ReadAround,

@@ -1,7 +1,8 @@
 /**
- * Applies the operator's rate limits to traffic with the outside, together with all other bulk traffic
- * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads and child processes ask before they transfer bytes, one call at a
- * time for each direction, and are told for how long they need not ask while there is no limit.
+ * Applies the operator's rate limits to traffic with servers outside the mesh, together with all other bulk traffic
+ * (docs/internals/decisions/0015-rates.md). The peer owns the limits. Its threads and child processes ask before they
+ * transfer bytes, one call at a time for each direction, and are told for how long they need not ask while there is no
+ * limit.
  */
 import type { Shaper } from '../../../protocols/libp2p/shaper.ts'
 import { type Bucket, readyMs, take } from '../../../protocols/rate/bucket.ts'
@@ -10,12 +11,15 @@ import type { Handlers, ThreadCalls } from '../workers/thread-calls.ts'
 
 type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
 
-/** Time without calls while there is no limit. The limits themselves are read every 2 s. */
+/** How long a thread may transfer without asking while there is no rate limit. The limits themselves are read every 2 s. */
 const UNLIMITED_MS = 1_000
-/** Requests and message headers are sent at once, and counted with the next block. */
+/** Transfers below this size, such as requests and message headers, are sent at once and counted with the next block. */
 const SMALL_BYTES = 1_400
 
-/** The peer's side. `own`: further limits on what this thread receives. */
+/**
+ * Returns the peer's handlers for a thread's rate limiters. `own` holds additional token buckets for that thread's
+ * downloads.
+ */
 export const capHandlers = (
   shaper: Pick<Shaper, 'bucketsOf' | 'wait'>,
   own: readonly Bucket[] = [],
@@ -35,7 +39,7 @@ export const capHandlers = (
     }),
 })
 
-/** The thread's side, for one direction. */
+/** Limits one direction of a thread's traffic, by asking the peer before each transfer. */
 export class RateLimiter {
   readonly #ask: (bytes: number) => Promise<number>
   #last: Promise<void> = Promise.resolve()
@@ -47,7 +51,7 @@ export class RateLimiter {
     this.#ask = (bytes) => calls.call<number>('pass', { direction, bytes } satisfies Transfer)
   }
 
-  /** True when the bytes need not wait; they are counted then. */
+  /** Returns true, and accounts for the bytes, if they may be transferred without waiting. */
   tryPass(bytes: number): boolean {
     if (performance.now() < this.#unlimitedUntilMs) return true
     if (bytes < SMALL_BYTES) this.#uncountedBytes += bytes

@@ -1,8 +1,9 @@
 /**
- * How many bytes a packed file has at least when it is unpacked, found in about a second without unpacking it. A file that was packed
- * from a pipe, or joined from several, states no size in its header, and it takes hours to read terabytes of zeros.
+ * Finds a lower bound on the decompressed size of a file, in about a second and without decompressing it. A file that
+ * was compressed from a pipe, or joined from several files, states no size in its header, and it takes hours to read
+ * terabytes of zeros.
  *
- * Invariant: the result is never too high, so no file within the bound of an image is refused by it.
+ * Invariant: the result is never too high, so no file within the size limit of an image is refused by it.
  */
 import type { FileHandle } from 'node:fs/promises'
 import type { Packing } from '../../images/file-kinds.ts'
@@ -13,7 +14,7 @@ import { unpack } from './unpacker.ts'
 
 export type PackedFile = { readonly file: FileHandle; readonly path: string; readonly part: Extent }
 
-/** What each format reaches on zeros, rounded up. */
+/** The compression ratio that each format reaches on zeros, rounded up. */
 export const RATIO_MAX: Readonly<Record<Packing, number>> = {
   lzop: 260,
   gzip: 1_100,
@@ -22,34 +23,42 @@ export const RATIO_MAX: Readonly<Record<Packing, number>> = {
   bzip2: 2_500_000,
 }
 
-/** Of a larger file only the start is counted. 16 TiB of zeros take 512 MiB in zstd, and up to 18 MiB in bzip2. */
+/**
+ * Only this many bytes at the start of a file are examined. 16 TiB of zeros take 512 MiB in zstd, and up to 18 MiB in
+ * bzip2.
+ */
 const COUNTED_BYTES = { zstd: 1024 ** 3, bzip2: 64 * 1024 ** 2 }
 const READ_BYTES = 1024 ** 2
-/** xz reads only the index at the end of each stream. */
+/** The timeout of `xz --list`, which reads only the index at the end of each stream. */
 const LIST_MS = 10_000
 
 export function leastUnpackedBytes(by: Packing, packed: PackedFile): Promise<number> {
-  // gzip keeps its size modulo 4 GiB, and needs 16 GiB for 16 TiB. lzop needs more.
+  // gzip and lzop get no estimate. gzip stores its size only modulo 4 GiB, and needs a file of 16 GiB to hold 16 TiB.
+  // lzop needs an even larger file.
   if (by === 'gzip' || by === 'lzop') return Promise.resolve(0)
   return { xz: ofXz, zstd: ofZstd, bzip2: ofBzip2 }[by](packed)
 }
 
 async function ofXz({ part, path }: PackedFile): Promise<number> {
   if (part.start !== 0) return 0
-  // The unpacking reports a missing tool, or a damaged file.
+  // A failure is ignored here, because decompression later reports a missing tool or a damaged file.
   const listed = await outputOf(['xz', '--robot', '--list', '--', path], LIST_MS)
   return Number(/^totals(?:\t\d+){3}\t(\d+)/m.exec(listed)?.[1] ?? 0)
 }
 
-/** Walks the headers of frames and blocks (RFC 8878). Raw blocks and runs state their size; compressed ones count as empty. */
+/**
+ * Sums up sizes from the headers of zstd frames and blocks (RFC 8878). Raw and RLE blocks state their size. Compressed
+ * blocks count as empty.
+ */
 async function ofZstd(packed: PackedFile): Promise<number> {
   const end = Math.min(packed.part.length, COUNTED_BYTES.zstd)
   let [bytes, position] = [0, 0]
-  /** Bytes that follow the last block of the frame; undefined between frames. */
+  /** The number of bytes that follow the current frame's last block, or `undefined` between frames. */
   let trailer: number | undefined
   while (position < end) {
     const window = await readAt(packed, position, READ_BYTES)
-    // Room for the longest header. What is cut off at the end of the file is too little to matter.
+    // The loop stops 8 bytes early, so that the longest header fits in the window. The bytes that this skips at the end
+    // of the file are too few to matter.
     const last = window.length - 8
     if (last <= 0) break
     let at = 0
@@ -76,14 +85,20 @@ async function ofZstd(packed: PackedFile): Promise<number> {
   return bytes
 }
 
-/** The 48 bits before each block of bzip2, and before the end of a stream. They begin at any bit. */
+/** The 48-bit magic numbers that mark a block of bzip2, and the end of a stream. They may begin at any bit. */
 const [BLOCK, END] = [0x3141_5926_5359n, 0x1772_4538_5090n]
-/** A block that stands for megabytes of one byte takes about 35. */
+/**
+ * Only bzip2 blocks up to this compressed size are counted. A block that expands to megabytes of one byte value takes
+ * about 35 bytes.
+ */
 const RUN_BYTES_MAX = 64
-/** Kinds of blocks that are unpacked, in a tenth of a second each. */
+/** The most distinct blocks that are decompressed, which takes a tenth of a second each. */
 const RUNS_MAX = 8
 
-/** No block states its size, but each has a checksum of its content: one of each frequent kind is unpacked, and the others are counted. */
+/**
+ * Returns a lower bound on the decompressed size of a bzip2 file. Blocks state no size, but equal blocks have equal
+ * checksums. So one instance of each frequent block is decompressed, and its size is multiplied by its count.
+ */
 async function ofBzip2(packed: PackedFile): Promise<number> {
   const kinds = new Map<number, { count: number; readonly bits: string }>()
   for (
@@ -108,7 +123,7 @@ async function ofBzip2(packed: PackedFile): Promise<number> {
   return bytes
 }
 
-/** By five whole bytes of it, at each of the eight shifts. */
+/** Yields the bit positions of a magic number, by searching for five whole bytes of it at each of the eight bit shifts. */
 function* marksIn(window: Buffer, magic: bigint): Generator<{ bit: number; magic: bigint }> {
   for (let shift = 0; shift < 8; shift++) {
     const shifted = Buffer.alloc(8)
@@ -125,7 +140,10 @@ const bitsOf = (bytes: Buffer, first: number, length: number): string =>
     .join('')
     .slice(first & 7, (first & 7) + length)
 
-/** As a stream of its own, whose checksum is that of the block. 0 if it is no block. */
+/**
+ * Returns the decompressed size of one bzip2 block, or 0 if the bits are not a block. The block is wrapped in a stream
+ * of its own, whose checksum is that of the block.
+ */
 async function bytesOfBlock(block: string): Promise<number> {
   const bits = `${block}${END.toString(2).padStart(48, '0')}${block.slice(48, 80)}`
   const body = (bits.match(/.{1,8}/g) ?? []).map((byte) => Number.parseInt(byte.padEnd(8, '0'), 2))

@@ -1,9 +1,10 @@
 /**
- * Bytes between a command and its peer, where the end of the connection must not pass for the end of the bytes:
+ * Frames a byte stream between a command and its peer, so that a closed connection is not mistaken for the end of the
+ * data:
  *
  *   u32 length, bytes │ u32 length, bytes │ ... │ u32 0: the end
  *
- * Without the last frame the sender was stopped.
+ * If the last frame is missing, the sender was stopped.
  */
 import { ByteStream, type Parts } from './byte-stream.ts'
 
@@ -22,7 +23,7 @@ function headOf(length: number): Uint8Array {
   return head
 }
 
-/** @throws Error `early` when the last frame is missing. */
+/** Yields the data of a framed stream. @throws Error `early` when the last frame is missing. */
 export async function* unframed(from: Parts, early: Error): Parts {
   const frames = new ByteStream(from)
   for (;;) {

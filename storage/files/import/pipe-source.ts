@@ -11,7 +11,7 @@ import { framed, unframed } from './pipe-frames.ts'
 type Pipe = {
   readonly parts: Parts
   readonly progress: () => { readonly doneBytes: number; readonly totalBytes: number }
-  /** Reads the rest, and compares the checksum. */
+  /** Reads the rest of the stream, and verifies its checksum. */
   readonly confirm: () => Promise<void>
 }
 
@@ -26,7 +26,7 @@ export async function openPipe(
   const socket = await connected(named.socket)
   const close = (): void => void socket.destroy()
   closers.push(close)
-  // The command may send nothing for hours.
+  // An abort has to close the socket to end a pending read, because the command may send nothing for hours.
   signal?.addEventListener('abort', close, { once: true })
   const sum = checksum === '' ? undefined : passingSum(checksum)
   let doneBytes = 0
@@ -48,7 +48,7 @@ export async function openPipe(
   }
 }
 
-/** Undefined unless the path names a stream of a command. */
+/** Connects to a command's stream in order to write to it. Returns `undefined` if the path names no such stream. */
 export async function connectPipe(
   path: string,
   signal: AbortSignal | undefined,
@@ -68,7 +68,7 @@ export async function connectPipe(
   }
 }
 
-/** Writes a small file as a whole. @returns False if the path names no stream. */
+/** Sends a small file to a command's stream in one piece. Returns false if the path names no stream. */
 export async function sendFile(path: string, bytes: Uint8Array): Promise<boolean> {
   const pipe = await connectPipe(path, undefined)
   await pipe?.send(Readable.from([bytes]))
@@ -78,7 +78,7 @@ export async function sendFile(path: string, bytes: Uint8Array): Promise<boolean
 function connected(path: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connect(path, () => resolve(socket))
-    // Also listens later: an error without a listener ends the process.
+    // The listener stays after the socket has connected, because an error without a listener ends the process.
     socket.on('error', reject)
   })
 }

@@ -1,6 +1,6 @@
 /**
- * Writes a stream to a temporary file, for images whose format has to be read at any position. The
- * folder is cleared when a peer starts, so nothing is left after a crash.
+ * Writes a stream to a temporary file, for images whose format needs random access. The folder is cleared when a peer
+ * starts, so nothing is left after a crash.
  */
 import { open, statfs, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -17,7 +17,10 @@ let serial = 0
 
 export type ScratchCopy = { readonly path: string; readonly close: () => Promise<void> }
 
-/** @throws GodwitError DISK_FULL, before the disk is full: other programs and guests write to it as well. */
+/**
+ * Copies a stream to a temporary file. @throws GodwitError DISK_FULL while the disk still has its reserve, because
+ * other programs and guests write to it too.
+ */
 export async function copyToScratch(
   folder: string,
   stream: ByteStream,

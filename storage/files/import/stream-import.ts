@@ -1,6 +1,6 @@
 /**
- * Imports a raw disk that arrives from its first byte to its last, of unknown size. The hashes of its chunks wait in a
- * temporary file until the size is known, because that determines the form of the manifest.
+ * Imports a raw disk of unknown size from a stream. The hashes of its chunks wait in a temporary file until the size is
+ * known, because that determines the form of the manifest.
  */
 import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -24,14 +24,14 @@ import { JOB_BYTES, WORKERS } from '../workers/pack-pool.ts'
 type Given = {
   readonly stream: ByteStream
   readonly chunkBytes: number
-  /** Every byte belongs to the disk, also the footer of a VHD. */
+  /** Whether every byte of the stream belongs to the disk, even a footer that looks like a VHD's. */
   readonly isPlain: boolean
   readonly progress?: () => { readonly doneBytes: number; readonly totalBytes: number }
 }
 
 let serial = 0
 
-/** @param folder For the hashes. */
+/** Imports a raw disk from a stream. @param folder The folder for the temporary file of chunk hashes. */
 export async function ingestStream(
   given: Given,
   stores: Stores,
@@ -76,7 +76,7 @@ async function storeChunks(
       )
     },
   }
-  /** The next job of the disk; undefined at its end. */
+  /** Reads the data for the next job from the stream. Returns `undefined` at the end of the disk. */
   const read = async (): Promise<{ start: number; content: Buffer } | undefined> => {
     if (isOver || fault !== undefined) return undefined
     signal?.throwIfAborted()
@@ -94,7 +94,7 @@ async function storeChunks(
         notes.push(
           `its size is no multiple of ${SECTOR_BYTES} bytes: ${end - start - length} zeros were added at its end`,
         )
-      // Room for a job is a multiple of a sector.
+      // The padding to a whole sector always fits, because the job's buffer is a multiple of the sector size.
       room.fill(0, length)
     }
     if (end > IMAGE_BYTES_MAX) throw tooLarge()

@@ -18,36 +18,39 @@ import type { Parts } from './byte-stream.ts'
 
 export type TarInput = {
   readonly position: number
-  /** Fewer bytes only at the end. */
+  /** Reads the next `bytes` bytes, or fewer at the end of the archive. */
   read(bytes: number): Promise<Buffer>
   skip(bytes: number): Promise<void>
 }
 
-/** A file in an archive. `map` is set for a sparse file: where its bytes belong. */
+/** A file in an archive. For a sparse file, `map` lists the extents of the file to which the stored bytes belong. */
 export type Member = {
   readonly name: string
-  /** Size of the file, holes included. */
+  /** The size of the file, including holes. */
   readonly bytes: number
-  /** Where its bytes start in the archive. */
+  /** The offset of the file's data in the archive. */
   readonly start: number
   readonly map?: readonly Extent[]
 }
 
-/** Long names and attributes. */
+/** The size limit of a header with a long name or PAX attributes. */
 const TEXT_BYTES_MAX = 1024 * 1024
-/** Extents of a sparse file: 40 MB of memory. */
+/** The most extents of a sparse file, which take 40 MB of memory. */
 const EXTENTS_MAX = 1_000_000
 const TOO_MANY = `has a sparse file of more than ${EXTENTS_MAX} pieces`
 const OF_ONE_FILE = /^(path$|linkpath$|size$|GNU\.sparse\.)/
-/** Programs differ in which one they take. */
+/** The error for a file with conflicting headers. It is refused because tar programs differ in which header they follow. */
 const AMBIGUOUS = 'gives a file two names or sizes'
 
-/** Before it asks for the next member, the caller may read the bytes of the current one from `input`. */
+/**
+ * Yields the regular files of an archive. Before it asks for the next member, the caller may read the current member's
+ * bytes from `input`.
+ */
 export async function* membersOf(input: TarInput, path: string): AsyncGenerator<Member> {
   for await (const entry of entriesOf(input, path)) if ('07S'.includes(entry.type)) yield entry
 }
 
-/** As `membersOf`, with folders, links and devices. */
+/** Yields all entries of an archive, including folders, links and devices. Otherwise it works like `membersOf`. */
 export async function* entriesOf(
   input: TarInput,
   path: string,
@@ -106,7 +109,8 @@ export async function* entriesOf(
     else if (attributes.has('GNU.sparse.size')) throw damaged('has a sparse file of the obsolete format 0.0')
     if (!isSize(found.bytes) || !fits(found)) throw damaged('has a sparse file whose map is damaged')
     const start = input.position
-    // GNU's own map lies between the header and the bytes, and is not part of their size.
+    // In the old GNU format, the sparse map lies between the header and the data, and does not count towards the data's
+    // size.
     const next = header.sparse === undefined ? end : start + padded
     yield { ...header, name, link, start, ...found }
     await input.skip(next - input.position)
@@ -117,7 +121,7 @@ export async function* entriesOf(
 
 const isSize = (bytes: number): boolean => Number.isSafeInteger(bytes) && bytes >= 0
 
-/** Whether the pieces of a sparse file are in order, and inside of it. */
+/** Returns whether the extents of a sparse file are in order, and within the file's size. */
 function fits({ bytes, map = [] }: Pick<Member, 'bytes' | 'map'>): boolean {
   let end = 0
   for (const { start, length } of map) {
@@ -127,7 +131,10 @@ function fits({ bytes, map = [] }: Pick<Member, 'bytes' | 'map'>): boolean {
   return end <= bytes
 }
 
-/** The map of format 1.0: lines with the number of extents, and the start and length of each, filled up to a block. */
+/**
+ * Reads a sparse map of format 1.0. It has lines with the number of extents, and the start and length of each, padded
+ * to a whole block.
+ */
 async function readMap(input: TarInput, damaged: (why: string) => GodwitError): Promise<Extent[]> {
   const numbers: number[] = []
   let rest = ''
@@ -146,7 +153,7 @@ async function readMap(input: TarInput, damaged: (why: string) => GodwitError): 
   }))
 }
 
-/** The bytes of a member, holes included, from the archive's stream. */
+/** Yields the bytes of a member from the archive's stream, with zeros for its holes. */
 export async function* contentOf(
   { bytes, map }: Member,
   input: { take(bytes: number): Parts },
@@ -166,7 +173,7 @@ export async function* contentOf(
   yield* zeroPieces(bytes - at)
 }
 
-/** An archive in a file. */
+/** The input of a tar archive that is in a seekable file. */
 export class FileInput implements TarInput {
   readonly #file: FileHandle
   position = 0

@@ -8,7 +8,10 @@ import type { Packing } from '../../images/file-kinds.ts'
 import type { Parts } from './byte-stream.ts'
 import { lastLine, startProgram } from '../workers/subprocess.ts'
 
-/** With limits for memory: files that were packed with huge windows are refused by the tool. */
+/**
+ * The decompression command for each format. Its memory limit makes the tool refuse files that were compressed with a
+ * huge window.
+ */
 const TOOLS: Readonly<Record<Packing, { tool: string; args: readonly string[]; package: string }>> = {
   gzip: { tool: 'gzip', args: ['-dcq'], package: 'gzip' },
   xz: { tool: 'xz', args: ['-dcq', '--memlimit-decompress=1GiB'], package: 'xz-utils' },
@@ -16,19 +19,20 @@ const TOOLS: Readonly<Record<Packing, { tool: string; args: readonly string[]; p
   lzop: { tool: 'lzop', args: ['-dc'], package: 'lzop' },
   bzip2: { tool: 'bzip2', args: ['-dcq'], package: 'bzip2' },
 }
-/** gzip ends with 2 when zeros or other bytes follow the packed ones, as on a tape. */
+/** The exit status of gzip when zeros or other bytes follow the compressed data, as on a tape. */
 const GZIP_WARNING = 2
 
 export type Unpacked = { readonly parts: Parts; readonly close: () => void }
 
 /**
- * @param path Names the source in errors.
- * @returns Parts whose last one is followed by IMAGE_INVALID when the packed file is damaged or cut short
+ * Decompresses a stream. If the input is damaged or truncated, the returned parts end by throwing IMAGE_INVALID.
+ *
+ * @param path The name of the source in error messages.
  */
 export function unpack(by: Packing, from: Parts, path: string): Unpacked {
   const { tool, args, package: packageName } = TOOLS[by]
   const { child, ended } = startProgram([tool, ...args])
-  // Node drops the output of a process that ends while nothing listens.
+  // This listener keeps the output, which Node would drop if the process exited while nothing listens.
   child.stdout.on('readable', () => {})
   let inputFault: unknown
   const input = Readable.from(from, { objectMode: false })
@@ -36,7 +40,7 @@ export function unpack(by: Packing, from: Parts, path: string): Unpacked {
     inputFault = error
     child.kill('SIGKILL')
   })
-  // The tool may end before its input does.
+  // A write error only stops the input, because the tool may exit before it has read everything.
   child.stdin.on('error', () => input.destroy())
   input.pipe(child.stdin)
   return {

@@ -13,17 +13,20 @@ import type { ChunkNames } from '../../images/chunk-names.ts'
 import { type CollectionPorts, keepBases } from '../chunks/garbage-collection.ts'
 import { fileOf, type Place } from '../chunks/segment-frame.ts'
 
-/** `own`: the chunks that the VMs of a pool and their points need. `others`: the chunks that everything else needs. */
+/**
+ * The chunks in use, split by user. `own` has those that a pool's VMs and their recovery points need. `others` has
+ * those that everything else needs.
+ */
 export type Needed = { readonly own: ChunkNames; readonly others: ChunkNames }
 
 export class Claims {
   readonly #store: CollectionPorts
   readonly #folder: string
-  /** The name of the pool; undefined for the data folder. */
+  /** The name of the pool, or `undefined` for the data folder. */
   readonly #pool: string | undefined
   readonly #needed: Needed
 
-  /** @param folder The folder of the store's links in the pool (held-files.ts). */
+  /** Returns the claims for one pool. @param folder The folder of the store's hard links in that pool (held-files.ts). */
   static async of(store: CollectionPorts, folder: string, needed: Needed): Promise<Claims> {
     for (const chunks of [needed.own, needed.others]) await keepBases(store, chunks)
     return new Claims(store, folder, needed)
@@ -36,14 +39,20 @@ export class Claims {
     this.#needed = needed
   }
 
-  /** Whether the store may hold this chunk in a file of the pool. It always may if the store cannot read the chunk at present. */
+  /**
+   * Returns whether the store may hold this chunk in a file of the pool. It always may if the store cannot read the
+   * chunk at present.
+   */
   async mayTake(id: ChunkId): Promise<boolean> {
     if (this.#pool === undefined || !this.#needed.others.has(id)) return true
     const end = (await this.#store.chains.entriesOf(id))?.at(-1)?.[1]
     return end === undefined || this.#isInPool(end)
   }
 
-  /** Whether the pool's own VMs or points need the chunk, and the store reads it from a file of another pool. */
+  /**
+   * Returns whether the pool's own VMs or recovery points need the chunk, and the store reads it from a file of another
+   * pool.
+   */
   async isBorrowed(id: ChunkId): Promise<boolean> {
     if (!this.#needed.own.has(id)) return false
     const end = (await this.#store.chains.entriesOf(id, 'also absent'))?.at(-1)?.[1]

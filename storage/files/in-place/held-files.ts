@@ -1,16 +1,19 @@
 /**
- * The files of VMs' disks in which the chunk store holds chunks in place (docs/internals/decisions/0026-disks-held-once.md). The store
- * has a hard link of its own to each, in a folder on its file system:
+ * Tracks the *held files*: the files of VMs' disks to which the chunk store refers instead of copying their chunks
+ * (docs/internals/decisions/0026-disks-held-once.md). The store has a hard link of its own to each, in a folder on its
+ * file system:
  *
  *   <number>.raw                  a base
  *   <number>.on-<number>.qcow2    a frozen overlay, which is read together with that base
  *
- * So a driver deletes and renames its files as it likes. A file that has no other link is an orphan, which a collection empties.
+ * So a driver deletes and renames its files as it likes. A file that has no other link is an orphan, which garbage
+ * collection empties.
  *
  * Invariants:
- * - The store knows a file only by the number in its name, which stays the same when the folder is copied to another disk. A copy that
- *   was made without hard links leaves the store with orphans that have the right content, and the driver's files get new numbers.
- * - A file in a folder that is not attached, or in a pool that is away, is absent, and is not taken for damaged.
+ * - The store knows a file only by the number in its name, which stays the same when the folder is copied to another
+ *   disk. A copy that was made without hard links leaves the store with orphans that have the right content, and the
+ *   driver's files get new numbers.
+ * - A file in a folder that is not attached, or in a pool that is unavailable, counts as absent and not as damaged.
  */
 import { randomInt } from 'node:crypto'
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises'
@@ -33,21 +36,21 @@ export type HeldFile = {
   readonly number: number
   readonly folder: string
   readonly path: string
-  /** Of an overlay: the number of its base. */
+  /** For an overlay, the number of its base. */
   readonly under: number | undefined
 }
 
-/** It is no orphan until it is disposed of. */
+/** A held file that garbage collection does not treat as an orphan until this handle is disposed. */
 export type Pinned = HeldFile & Disposable
 export type Orphan = HeldFile & { readonly bytes: number }
 
 export class HeldFiles {
-  /** What the orphans took at the last look. */
+  /** The disk space that orphans (files to which only the store has a link) took when they were last listed. */
   orphanBytes = 0
   readonly #files = new Map<number, HeldFile>()
   readonly #pins = new Set<Pinned>()
   readonly #mounts = new Map<string, Mount>()
-  /** By folder. */
+  /** For each folder, the queue that makes hard links one at a time. */
   readonly #linking = new Map<string, Promise<unknown>>()
 
   async attach(folder: string, mount = ALWAYS_THERE): Promise<void> {
@@ -93,7 +96,10 @@ export class HeldFiles {
     return [...this.#files.values()].filter(({ under }) => under === number)
   }
 
-  /** Links a file into `folder`, unless it is there. An overlay stays on the base with which it was first given. */
+  /**
+   * Pins a file, after hard-linking it into `folder` unless it is linked there already. An overlay keeps the base with
+   * which it was first pinned.
+   */
   pin(folder: string, path: string, under?: HeldFile): Promise<Pinned> {
     const pinned = Promise.resolve(this.#linking.get(folder)).then(async () => {
       const file = (await this.#linkOf(folder, path)) ?? (await this.#link(folder, path, under))
@@ -108,7 +114,7 @@ export class HeldFiles {
     return pinned
   }
 
-  /** The store's own name for the file at this path, if it has one. */
+  /** Returns the store's own hard link to the file at `path`, if it has one. */
   async #linkOf(folder: string, path: string): Promise<HeldFile | undefined> {
     for (const file of this.#files.values())
       if (file.folder === folder && (await isSameFile(file.path, path))) return file
@@ -116,7 +122,7 @@ export class HeldFiles {
   }
 
   async #link(folder: string, path: string, under: HeldFile | undefined): Promise<HeldFile> {
-    // A folder that is not attached has numbers too.
+    // The number is random instead of sequential, because folders that are not attached also use numbers.
     const number = randomInt(NO_FILE + 1, 2 ** 32)
     if (this.#files.has(number)) return this.#link(folder, path, under)
     const name = under === undefined ? `${number}.raw` : `${number}.on-${under.number}.qcow2`
@@ -133,7 +139,8 @@ export class HeldFiles {
         })
       return this.#add(folder, name, number, under?.number)
     } catch (error) {
-      // With two numbers a merge would save the chunks of only one.
+      // The link is removed so that a retry cannot give the file a second number. A merge would save the chunks under
+      // only one of the numbers.
       await rm(join(folder, name), { force: true })
       throw error
     }
@@ -145,7 +152,7 @@ export class HeldFiles {
     return file
   }
 
-  /** Not verified. @throws GodwitError IO when the file is absent. */
+  /** Reads a range of a held file without verifying the content. @throws GodwitError IO when the file is absent. */
   async read(number: number, position: number, length: number): Promise<ReadPart> {
     const file = this.#files.get(number)
     if (file === undefined)
@@ -167,7 +174,7 @@ export class HeldFiles {
     })
   }
 
-  /** Overlays come first, because they need their bases. */
+  /** Returns the unpinned files to which only the store has a link. Overlays come first, because they need their bases. */
   async orphans(): Promise<Orphan[]> {
     const orphans: Orphan[] = []
     for (const file of this.#present()) {
@@ -182,7 +189,7 @@ export class HeldFiles {
     return orphans.toSorted((a, b) => Number(a.under === undefined) - Number(b.under === undefined))
   }
 
-  /** No chunk may need it any more. */
+  /** Deletes the store's link to a file. The caller must ensure that no chunk needs the file. */
   async remove({ folder, number, path }: HeldFile): Promise<void> {
     this.#files.delete(number)
     await rm(path, { force: true })
@@ -190,7 +197,10 @@ export class HeldFiles {
   }
 }
 
-/** Gives back the room of an orphan base from `from` to `end`, except for these chunks, which ascend. */
+/**
+ * Punches holes in an orphaned base from `from` to `end`, except for the extents in `kept`, which must be in ascending
+ * order.
+ */
 export async function punchAround(
   { path }: Orphan,
   kept: readonly Extent[],
@@ -206,7 +216,7 @@ export async function punchAround(
   await punchUnlessOpen(path, gaps)
 }
 
-/** Gives back the room of these chunks of an orphan. */
+/** Frees the disk space of these chunks in an orphaned file by punching holes. */
 export async function punchChunks({ path, under }: Orphan, chunks: readonly Extent[]): Promise<void> {
   if (under === undefined) return punchUnlessOpen(path, chunks)
   const holes: Extent[] = []
@@ -221,12 +231,18 @@ export async function punchChunks({ path, under }: Orphan, chunks: readonly Exte
   await punchUnlessOpen(path, holes)
 }
 
-/** An overlay was readable when the store took it, so a format that is unsupported now means that its bytes have changed. */
+/**
+ * Rethrows an error unless it means that an overlay is damaged. An unsupported format counts as damage, because the
+ * overlay was readable when the store linked it.
+ */
 function throwUnlessDamage(error: unknown): void {
   if (!['DATA_CORRUPT', 'UNSUPPORTED'].includes(failureOf(error).code)) throw error
 }
 
-/** Skips a file that is open, because a guest may still be reading it. Its room is then freed when the whole file is removed. */
+/**
+ * Punches holes in a file unless it is open, because a guest may still be reading it. The space is then freed when the
+ * whole file is removed.
+ */
 const punchUnlessOpen = (path: string, holes: readonly Extent[]): Promise<void> =>
   punchHoles(path, holes, 'on').catch(() => {})
 

@@ -1,14 +1,15 @@
 /**
- * Chunks that the store holds as references into the files of disks (held-files.ts), and the merge of a frozen overlay into its base. A
+ * Stores chunks as references into the files of disks (held-files.ts), and merges a frozen overlay into its base. A
  * merge works through the overlay in batches:
  *
  *   new chunks refer to the overlay ─▶ old chunks become patches on them, or are given up ─▶ sync
  *     ─▶ the blocks that differ go into the base ─▶ sync ─▶ new chunks refer to the base
  *
- * A guest reads those blocks from the overlay, so it sees nothing of this. Each batch can be repeated after a crash. Worker threads read,
- * hash and write the chunks (overlaid-chunks.ts), and the main thread changes their records.
+ * A guest reads those blocks from the overlay, so it sees nothing of this. Each batch can be repeated after a crash.
+ * Worker threads read, hash and write the chunks (overlaid-chunks.ts), and the main thread changes their records.
  *
- * Invariant: a block of a base is overwritten only after a sync since which no chunk refers to the old content of its place.
+ * Invariant: a block of a base is overwritten only after a sync since which no chunk refers to the old content at that
+ * position.
  */
 import { type FileHandle, open } from 'node:fs/promises'
 import { free } from '../../../protocols/buffers.ts'
@@ -37,13 +38,16 @@ import { inWorker, JOB_BYTES, type PackPool, WORKERS } from '../workers/pack-poo
 import { fileOf, type Place } from '../chunks/segment-frame.ts'
 
 const MIB = 1024 ** 2
-/** Changed blocks that wait in memory for the sync of their batch. */
+/** The most bytes of changed blocks that wait in memory for the sync of their batch. */
 const BATCH_BYTES = 16 * MIB
 /** A batch has at most this many chunks. With scattered writes, hashing them takes a few seconds. */
 const BATCH_CHUNKS = 1_024
 const NOTHING = new Uint8Array(0)
 
-/** `wholeBytes`: about the size of its frame. */
+/**
+ * A chunk with its position in a disk's file. `wholeBytes` is roughly the size that it would have as a compressed
+ * frame.
+ */
 export type Located = {
   readonly id: ChunkId
   readonly position: number
@@ -52,39 +56,45 @@ export type Located = {
 }
 
 export type Holding = {
-  /** A host without pools has no claims. */
+  /** The rules for which chunks the pool's files may hold, or `undefined` on a host without pools. */
   readonly claims: Claims | undefined
-  /** Whether the chunks in a file stay there. Absent for a base that is still empty, into which all chunks are written. */
+  /**
+   * Returns whether chunks that already refer to the given file keep that reference. It is absent if the base is still
+   * empty, so that all chunks are written into it.
+   */
   readonly isKept?: (file: number) => boolean
 }
 
 export type Merge = {
   readonly base: HeldFile
-  /** The file of `overlay`. */
+  /** The store's hard link to the file of `overlay`. */
   readonly held: HeldFile
-  /** Without it no frame gives way to a reference. */
+  /** Whether new chunks become references into the base. If false, no stored frame is replaced by a reference. */
   readonly isInPlace: boolean
-  /** Room is short, so the merge must not store more of an old chunk than the overlay gives back. */
+  /** Whether disk space is short, so that the merge must not store more of an old chunk than it frees in the overlay. */
   readonly isTight: boolean
   readonly claims: Claims | undefined
   readonly overlay: OverlayFile
   readonly disk: DiskSize
   readonly signal: AbortSignal
   readonly pace: Pace
-  /** These workers read and write the files. */
+  /** The worker threads that read and write the files. */
   readonly workers: PackPool
 }
 
 type MergeChunks = (chunks: ChunkSet, onProgress: (doneBytes: number, bytes: number) => void) => Promise<void>
 
-/** `marked`: the chunks that manifests need. `sync` fails if the store has lost a record since the merge began. */
+/**
+ * The state of a running merge. `marked` has the chunks that manifests need. `sync` fails if the store has lost a
+ * record since the merge began.
+ */
 type Merging = Merge & {
   readonly marked: ChunkNames
   readonly file: FileHandle
   readonly sync: () => Promise<void>
 }
 
-/** What one job changes in the base. The chunks in `located` refer to the base afterwards. */
+/** The changes that one job makes to the base. The chunks in `located` refer to the base afterwards. */
 type Change = {
   readonly located: readonly Located[]
   readonly writes: readonly Writes[]
@@ -102,7 +112,10 @@ export class InPlace {
     return Claims.of(this.#store, folder, needed)
   }
 
-  /** The chunks are in a synced file. Their earlier records become garbage. */
+  /**
+   * Replaces the chunks' records with references into a file, which must be synced. Their earlier records become
+   * garbage.
+   */
   async refer({ number: file }: HeldFile, chunks: readonly Located[]): Promise<void> {
     const refer = ({ chunkBytes, id, position, wholeBytes }: Located): Promise<unknown> =>
       this.#store.replace(id, (place) =>
@@ -114,10 +127,11 @@ export class InPlace {
   }
 
   /**
-   * Holds these chunks of an image in the base that was written from it, unless the base of another disk has them. Each is read back
-   * first, and one that has changed on disk is written again.
+   * Turns chunks of an image into references into the base that was written from that image, unless they refer to the
+   * base of another disk. Each chunk is read back first, and rewritten if it has changed on disk.
    *
-   * @returns How many it holds anew, and how many are damaged in the file and not in the store.
+   * @returns How many chunks became references, and how many are damaged in the file and could not be repaired from the
+   * store.
    */
   async hold(
     base: HeldFile,
@@ -165,9 +179,10 @@ export class InPlace {
   }
 
   /**
-   * Calls `run` with the function that merges chunks. When that resolves the base has them, and nothing refers to them in the overlay.
+   * Sets up a merge, and calls `run` with a function that merges chunks. When that function resolves, the base has
+   * those chunks, and no record refers to their copies in the overlay.
    *
-   * @param mark As of a collection.
+   * @param mark Returns the chunks that manifests need, as for garbage collection.
    */
   async merging(
     merge: Merge,
@@ -201,7 +216,10 @@ export class InPlace {
     })
   }
 
-  /** A short last chunk of the base becomes a part of a longer one, under whose id a merge would not find it. */
+  /**
+   * Extends the base to the size of the disk. A short last chunk gets another record first. It becomes part of a longer
+   * chunk with another id, so a merge would not find it later.
+   */
   async #grow({ base, disk, file, marked, sync }: Merging): Promise<void> {
     const { size } = await file.stat()
     if (size >= disk.bytes) return
@@ -214,7 +232,7 @@ export class InPlace {
     await file.sync()
   }
 
-  /** @returns Whether jobs may be left. */
+  /** Merges the next batch of jobs, and returns whether more jobs may be left. */
   async #mergeBatch(merge: Merging, jobs: Iterator<readonly ChunkAt[]>): Promise<boolean> {
     const { base, file, pace, signal, workers } = merge
     const changes: Change[] = []
@@ -267,7 +285,7 @@ export class InPlace {
   /** Compares the chunks of one job, and changes their records so that the base may be overwritten after the next sync. */
   async #prepare(merge: Merging, chunks: readonly ChunkAt[]): Promise<Change> {
     const { compared, mends } = await this.#compare(merge, chunks)
-    // The store combines the look-ups and the records of chunks that it gets at the same time.
+    // The chunks are handled concurrently, because the store batches look-ups and writes that arrive together.
     const located = await allEnded(
       chunks.map((chunk, at) => this.#changeRecords(merge, chunk, compared.chunks[at] as ComparedChunk)),
     )
@@ -279,12 +297,16 @@ export class InPlace {
     }
   }
 
-  /** A worker reads the chunks by itself, unless one of them has a bad sector. `mends` are writes over bad sectors of the base. */
+  /**
+   * Compares chunks of the base with and without the overlay. A worker reads them by itself, unless one of them has a
+   * bad sector. `mends` in the result are writes over bad sectors of the base.
+   */
   async #compare(
     { base, file, held, isTight, overlay, workers }: Merging,
     chunks: readonly ChunkAt[],
   ): Promise<{ compared: Compared; mends: Writes[] }> {
-    // A large patch saves little, and makes its chunk depend on another one.
+    // Unless space is short, a patch may cover only half a chunk. A larger patch saves little, and makes its chunk
+    // depend on another chunk.
     const terms = { chunks, patchShareMax: isTight ? 1 : 0.5 }
     const located = await locateChunks(file, overlay, chunks)
     try {
@@ -303,7 +325,8 @@ export class InPlace {
       if (below.length + unreadable.length > 0) await this.#checkRecords([base, held], position)
       before.push(content)
       after.push(over)
-      // A bad sector of the base that the guest has overwritten is written in any case. It is compared as zeros, which it does not have.
+      // A bad sector of the base is compared as zeros. If the guest has written zeros over it, the comparison finds no
+      // difference, so the write is added here.
       for (const bad of below)
         if (!unreadable.includes(bad) && isZeros(over, bad.start, bad.start + bad.length))
           mends.push({ places: [{ ...bad, start: position + bad.start }], data: new Uint8Array(bad.length) })
@@ -312,7 +335,7 @@ export class InPlace {
     return { compared: await workers.inWorker('compare', { ...terms, from }), mends }
   }
 
-  /** Saves the old chunk if something needs it. @returns The new chunk, if it is to refer to the base. */
+  /** Saves the old chunk if something needs it. Returns the new chunk if that should become a reference into the base. */
   async #changeRecords(
     { base, claims, file, held, isInPlace, isTight, marked }: Merging,
     { length: chunkBytes, position }: ChunkAt,
@@ -334,7 +357,8 @@ export class InPlace {
     }
     await this.#vacate([oldId, base.number, position], marked, async (place) => {
       if (located === undefined || patch === undefined) return readWhole()
-      // The size of the old chunk's frame is only an estimate. The chunk is packed if the frame may be smaller than the patch.
+      // The size of the old chunk's frame is only an estimate. The chunk is compressed to compare the sizes if the
+      // frame may be smaller than the patch.
       const estimate = this.#store.segments.frameBytes(place)
       const whole = patch.length > estimate ? await readWhole() : undefined
       if (whole !== undefined && whole.frame.length < patch.length) return whole
@@ -352,7 +376,10 @@ export class InPlace {
     return located
   }
 
-  /** The chunks at a place with a bad sector are not found by the hash of its content. Their remains are saved before it is overwritten. */
+  /**
+   * Saves the readable bytes of damaged chunks at a position with a bad sector, before it is overwritten. It scans the
+   * index, because such chunks cannot be found by hashing the content.
+   */
   async #checkRecords(files: readonly HeldFile[], position: number): Promise<void> {
     const { chains, checkpoint, damage } = this.#store
     await checkpoint()
@@ -364,7 +391,10 @@ export class InPlace {
         await damage.noteBadRecord(id, place)
   }
 
-  /** A chunk that is held at this place gets another record, or is given up if nothing needs it. */
+  /**
+   * Ends a chunk's reference to a position in a file. The chunk gets the record from `recordOf`, or is dropped if
+   * nothing needs it.
+   */
   async #vacate(
     [id, file, position]: readonly [ChunkId, number, number],
     marked: ChunkNames,
@@ -404,7 +434,10 @@ const isAt = (place: Place | undefined, file: number, position: number): boolean
 
 const bytesOf = ({ writes }: Change): number => writes.reduce((sum, { data }) => sum + data.length, 0)
 
-/** Keeps the workers busy. All calls have ended before it fails. */
+/**
+ * Runs `work` on the items with enough concurrency to keep the workers busy. It fails only after all started calls have
+ * ended.
+ */
 async function atOnce<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
   const rest = Iterator.from(items).map((item) => () => work(item))
   const loops = Array.from({ length: 2 * WORKERS }, async () => {

@@ -1,7 +1,8 @@
 /**
- * What a worker thread does for a merge (../workers/pack-worker.ts): it reads chunks of a base with a frozen overlay on top, compares
- * them with the base's own, and writes the blocks that differ. It uses blocking calls on files that the main thread has open, because
- * a chunk has up to 64 scattered blocks, and an asynchronous call costs several times as much as the block that it reads.
+ * The worker thread's part of a merge (../workers/pack-worker.ts): it reads chunks of a base with a frozen overlay on
+ * top, compares them with the base's own, and writes the blocks that differ. It uses blocking calls on files that the
+ * main thread has open, because a chunk has up to 64 scattered blocks, and an asynchronous call costs several times as
+ * much as the block that it reads.
  */
 import { readSync, writeSync } from 'node:fs'
 import { free } from '../../../protocols/buffers.ts'
@@ -12,15 +13,18 @@ import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
 import { differingRuns, patchOfRuns } from '../../images/patch.ts'
 import { isZeros } from '../../zeros.ts'
 
-/** The place of a chunk on its disk. */
+/** The position and length of a chunk on its disk. */
 export type ChunkAt = { readonly position: number; readonly length: number }
 
-/** Fills a part of a buffer from `offset` in a file, or with zeros if there is no offset. */
+/** An instruction to fill a part of a buffer from `offset` in a file, or with zeros if there is no offset. */
 export type Part = Extent & { readonly offset: number | undefined }
 
 type FileParts = { readonly file: number; readonly parts: readonly Part[] }
 
-/** Tells how to read some chunks into one buffer, one after the other: first the parts of the base, and then those of the overlay. */
+/**
+ * The instructions for reading some chunks into one buffer, one after the other: first the parts of the base, and then
+ * those of the overlay.
+ */
 export type Overlaid = {
   readonly base: FileParts
   readonly overlay: FileParts
@@ -28,7 +32,7 @@ export type Overlaid = {
   readonly baseFingerprints?: Uint8Array | undefined
 }
 
-/** The chunks as the base has them, and with the overlay on top. */
+/** The content of some chunks in the base alone (`before`), and with the overlay on top (`after`). */
 type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
 
 export type Comparison = {
@@ -39,24 +43,24 @@ export type Comparison = {
 }
 
 export type ComparedChunk = {
-  /** A chunk of zeros has no id. */
+  /** The chunk's ids before and after the merge. A chunk of zeros has no id. */
   readonly oldId: ChunkId | undefined
   readonly newId: ChunkId | undefined
-  /** Turns the new content into the old content. */
+  /** A patch that turns the new content into the old content. */
   readonly patch: Uint8Array | undefined
 }
 
-/** `data` has the new bytes of all `places` on the disk, one after the other. */
+/** Writes to a disk. `data` holds the new bytes of all extents in `places`, concatenated. */
 export type Writes = { readonly places: readonly Extent[]; readonly data: Uint8Array<ArrayBuffer> }
 
-/** `holes`: the parts of the disk that have become zeros. */
+/** The result of comparing chunks. `holes` are the parts of the disk that have become zeros. */
 export type Compared = {
   readonly chunks: readonly ComparedChunk[]
   readonly writes: Writes
   readonly holes: readonly Extent[]
 }
 
-/** Each thread keeps this buffer, because the pages of a new one would cost as much as reading into them. */
+/** A read buffer that each thread reuses, because faulting in the pages of a new buffer would cost as much as the read. */
 let room = Buffer.alloc(0)
 
 /** Returns the reads that put these chunks of a disk into one buffer, one after the other. Neighbouring chunks share a read. */
@@ -72,7 +76,10 @@ export function runsOf(chunks: readonly ChunkAt[]): (Extent & { readonly offset:
   return runs
 }
 
-/** @throws An error with the code EIO at a bad sector. The caller then reads around it (../system/bad-sectors.ts). */
+/**
+ * Reads chunks of the base with the overlay on top. @throws An error with the code EIO at a bad sector. The caller then
+ * reads around that sector (../system/bad-sectors.ts).
+ */
 export function readOverlaid({ base, overlay }: Overlaid, into: Uint8Array): void {
   readParts(base, into)
   readParts(overlay, into)
@@ -93,7 +100,10 @@ export function fingerprintsOfOverlaid(
   return baseFingerprints
 }
 
-/** Both contents are hashed here, so that no record of the store rests on what a guest's QEMU may have written since the seal. */
+/**
+ * Compares chunks with and without the overlay, and returns the writes that merge them. Both contents are hashed here,
+ * so that no record of the store depends on data that a guest's QEMU may have changed since the overlay was sealed.
+ */
 export function compareChunks({ chunks, from, patchShareMax }: Comparison): Compared {
   const bytes = chunks.reduce((sum, { length }) => sum + length, 0)
   const contents = 'base' in from ? readBoth(from, bytes) : from
@@ -125,7 +135,7 @@ export function compareChunks({ chunks, from, patchShareMax }: Comparison): Comp
   return { chunks: compared, writes: { places, data }, holes }
 }
 
-/** The writes are not synced. */
+/** Writes blocks to a file without syncing them. */
 export function writeBlocks(file: number, { data, places }: Writes): void {
   let from = 0
   for (const { length, start } of places) {
@@ -144,7 +154,7 @@ function readBoth({ base, overlay }: Overlaid, bytes: number): Contents {
   return { before, after }
 }
 
-/** Zeros stand for what lies past the end of the file. */
+/** Reads the parts of a file into `into`. Bytes beyond the end of the file read as zeros. */
 function readParts({ file, parts }: FileParts, into: Uint8Array): void {
   for (const { length, offset, start } of parts) {
     const part = into.subarray(start, start + length)
@@ -152,7 +162,7 @@ function readParts({ file, parts }: FileParts, into: Uint8Array): void {
   }
 }
 
-/** @returns The number of bytes read, which is less than asked for only at the end of the file. */
+/** Fills `into` from a file, and returns the number of bytes read. The number is smaller only at the end of the file. */
 export function readFully(file: number, offset: number, into: Uint8Array): number {
   let done = 0
   while (done < into.length) {
@@ -163,7 +173,7 @@ export function readFully(file: number, offset: number, into: Uint8Array): numbe
   return done
 }
 
-/** Moves bytes into a buffer of their own, which the thread can hand over. */
+/** Moves bytes into a buffer of their own, which can be transferred to another thread. */
 function movedOut(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(bytes)
   free(bytes)

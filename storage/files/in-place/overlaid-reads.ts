@@ -5,10 +5,10 @@ import { type ChunkAt, type Overlaid, type Part, runsOf } from './overlaid-chunk
 import type { OverlayFile } from './overlay-file.ts'
 
 /**
- * Both files must stay open until the worker has answered.
+ * Returns where the chunks are in the base and the overlay, or `undefined` if an overlay table that covers them has a
+ * bad sector. Both files must stay open until the worker has answered.
  *
- * @param chunks In ascending order.
- * @returns Undefined if a table of the overlay has a bad sector there.
+ * @param chunks The chunks, in ascending order.
  */
 export async function locateChunks(
   base: FileHandle,

@@ -1,8 +1,9 @@
 /**
- * Reads a qcow2 overlay that no program writes any more, and takes parts out of it once they are in the file under it. It knows the
- * standard and the extended L2 entries of QEMU's docs/interop/qcow2.rst.
+ * Reads a qcow2 overlay that no program writes any more, and drops its clusters once they are merged into its backing
+ * file. It knows the standard and the extended L2 entries of QEMU's docs/interop/qcow2.rst.
  *
- * Invariant: a guest's QEMU has written the file, so no number in it is trusted. It leads only to places in the same file.
+ * Invariant: a guest's QEMU has written the file, so no number in it is trusted. Its offsets can lead only to positions
+ * in the same file.
  */
 import { type FileHandle, open } from 'node:fs/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -14,21 +15,30 @@ const MAGIC = 0x5146_49fb
 const AT = { version: 4, clusterBits: 20, bytes: 24, tables: 36, l1: 40, features: 76 }
 const HEADER_BYTES = 80
 const EXTENDED_L2 = 16
-/** Godwit makes clusters of 64 and 128 KiB. With smaller ones the L1 table would have no bound worth the name. */
+/**
+ * The accepted cluster sizes, as powers of two. Godwit makes clusters of 64 and 128 KiB. With smaller clusters the size
+ * of the L1 table would have no useful bound.
+ */
 const CLUSTER_BITS = { min: 16, max: 21 }
 const SUBCLUSTERS = 32
 const COMPRESSED = 0x40
 const READS_AS_ZEROS = 1
 
-/** A part of the disk that the overlay has: zeros, or data at `offset` in the file. `isUnreadable`: its entry is in a bad sector. */
+/**
+ * A part of the disk that the overlay has: zeros, or data at `offset` in the file. `isUnreadable` means that its L2
+ * entry is in a bad sector.
+ */
 export type Piece = ChangedExtent & { readonly offset?: number; readonly isUnreadable?: true }
 
-/** A cluster with data or zeros. `entry` and `offset` are in the file; `offset` is 0 without data. */
+/**
+ * A cluster with data or zeros. `entry` is the file offset of its L2 entry. `offset` is the file offset of its data, or
+ * 0 if it has none.
+ */
 type Cluster = {
   readonly start: number
   readonly entry: number
   readonly offset: number
-  /** A bit for each subcluster. */
+  /** The bitmaps of the subclusters that have data, and of those that read as zeros. */
   readonly data: number
   readonly zeros: number
   readonly isUnreadable?: true
@@ -43,7 +53,10 @@ export class OverlayFile implements AsyncDisposable {
   readonly #entryBytes: number
   readonly #l1: Buffer
 
-  /** @throws GodwitError UNSUPPORTED for a file that Godwit has not made; DATA_CORRUPT. */
+  /**
+   * Opens an overlay, and reads its header and L1 table. @throws GodwitError UNSUPPORTED for a file that Godwit has not
+   * made; DATA_CORRUPT.
+   */
   static async open(path: string, flags: 'r' | 'r+' = 'r'): Promise<OverlayFile> {
     const file = await open(path, flags)
     try {
@@ -84,7 +97,10 @@ export class OverlayFile implements AsyncDisposable {
     return this.#file.fd
   }
 
-  /** What it has in a part of the disk, ascending. @throws GodwitError UNSUPPORTED at a compressed cluster. */
+  /**
+   * Yields the extents that the overlay has in a range of the disk, in ascending order. @throws GodwitError UNSUPPORTED
+   * at a compressed cluster.
+   */
   async *pieces({ start, length }: Extent = { start: 0, length: this.bytes }): AsyncGenerator<Piece> {
     const end = Math.min(start + length, this.bytes)
     for await (const clusters of this.#clusters(start, end))
@@ -92,10 +108,11 @@ export class OverlayFile implements AsyncDisposable {
   }
 
   /**
-   * Puts what it has over `content`, which the file under it has from `position` on. A bad sector with data reads as zeros. One with
-   * entries of a table leaves `content` as it is.
+   * Applies the overlay to `content`, which holds the backing file's bytes from `position` on. A bad sector in the
+   * overlay's data reads as zeros. A bad sector in an L2 table leaves `content` unchanged.
    *
-   * @param below The parts of `content` that the file under it could not read.
+   * @param below The parts of `content` that could not be read from the backing file.
+   *
    * @returns The parts of `content` that are unreadable afterwards.
    */
   async readOver(position: number, content: Uint8Array, below: readonly Extent[] = []): Promise<Extent[]> {
@@ -117,7 +134,8 @@ export class OverlayFile implements AsyncDisposable {
   }
 
   /**
-   * From now on the overlay lacks these whole clusters; synced. A program that has it open still reads them, until it opens it again.
+   * Removes the whole clusters of this range from the overlay's tables, and syncs the file. A program that has the
+   * overlay open still reads these clusters until it reopens the file.
    *
    * @returns The parts of the file that are unused after that.
    */
@@ -125,7 +143,8 @@ export class OverlayFile implements AsyncDisposable {
     const unused: Extent[] = []
     for await (const clusters of this.#clusters(start, Math.min(start + length, this.bytes))) {
       const [first, last] = [clusters[0], clusters.at(-1)]
-      // A write to a part of a bad sector fails. These clusters go with the whole file.
+      // A table with a bad sector is skipped, because a write to a part of such a sector fails. Its clusters are freed
+      // when the whole file is deleted.
       if (first === undefined || last === undefined || clusters.some(({ isUnreadable }) => isUnreadable))
         continue
       const empty = Buffer.alloc(last.entry - first.entry + this.#entryBytes)
@@ -141,7 +160,7 @@ export class OverlayFile implements AsyncDisposable {
     return this.#file.close()
   }
 
-  /** Those of one L2 table at a time. */
+  /** Yields the clusters with data or zeros in a range of the disk, one L2 table at a time. */
   async *#clusters(start: number, end: number): AsyncGenerator<Cluster[]> {
     const { clusterBytes } = this
     const perTable = clusterBytes / this.#entryBytes
@@ -161,7 +180,8 @@ export class OverlayFile implements AsyncDisposable {
       for (let at = 0; at < entries.length; at += this.#entryBytes) {
         const isUnreadable = unreadable.some((bad) => at >= bad.start && at < bad.start + bad.length)
         const { data, zeros } = this.#statesIn(entries, at)
-        // Most clusters of an overlay whose tables were made in advance have a place in the file, and no content.
+        // In an overlay with preallocated tables, most clusters have an offset in the file but no content, and are
+        // skipped.
         if (data === 0 && zeros === 0 && !isUnreadable) continue
         const offset = offsetIn(entries, at)
         const place = { start: (from + at / this.#entryBytes) * clusterBytes, entry: entriesAt + at }
@@ -197,7 +217,7 @@ export class OverlayFile implements AsyncDisposable {
   }
 }
 
-/** Neighbours on the disk and in the file become one. */
+/** Merges pieces that are adjacent both on the disk and in the file. */
 function joined(pieces: readonly Piece[]): Piece[] {
   const all: Piece[] = []
   for (const piece of pieces) {
@@ -213,11 +233,17 @@ function joined(pieces: readonly Piece[]): Piece[] {
   return all
 }
 
-/** Bits 9 to 52 of an entry. Files do not reach the three higher ones of the format, which a number could not hold. */
+/**
+ * Returns the file offset in bits 9 to 52 of a table entry. The format has three more bits, which no real file needs
+ * and a JavaScript number could not hold.
+ */
 const offsetIn = (table: Buffer, at: number): number =>
   (table.readUInt32BE(at) & 0x1f_ffff) * 2 ** 32 + ((table.readUInt32BE(at + 4) & ~0x1ff) >>> 0)
 
-/** Zeros stand for what lies past the end of the file. @throws GodwitError DATA_CORRUPT */
+/**
+ * Reads the header or the L1 table. Bytes beyond the end of the file read as zeros. @throws GodwitError DATA_CORRUPT at
+ * a bad sector.
+ */
 async function readPart(file: FileHandle, path: string, position: number, length: number): Promise<Buffer> {
   const { content, unreadable } = await readAt(file, position, length)
   if (unreadable.length === 0) return content

@@ -31,7 +31,7 @@ import { fileFailure, namesIn, PARTIAL, syncFolder } from '../system/durable.ts'
 
 const FILE = /^([0-9a-f]{64})\.blocks$/
 const DRAFT = /\.blocks\.[0-9-]+\.partial$/
-/** Fingerprints read at once to verify a list. */
+/** The number of fingerprints that are read at once to verify a list. */
 const PART_BLOCKS = 128 * 1024
 const TAIL_BYTES_MAX = 4 + 1 + SKETCH_FINGERPRINTS_MAX * FINGERPRINT_BYTES
 
@@ -46,7 +46,7 @@ export async function openBlockLists(folder: string): Promise<Outcome<BlockLists
 class FileBlockLists implements BlockLists {
   readonly #folder: string
   readonly #images: Set<ImageId>
-  /** Lists that this process has verified. */
+  /** The checksum verification of each list, which runs only once in a process. */
   readonly #verifications = new Map<ImageId, Promise<void>>()
 
   constructor(folder: string, images: Set<ImageId>) {
@@ -89,7 +89,7 @@ class FileBlockLists implements BlockLists {
       }
     }
     const opened = (): number => (file ??= openSync(path, 'wx+'))
-    /** Parts that have more than zeros. */
+    /** The numbers of the list's parts that have been written. All other parts are zeros. */
     const written = new Set<number>()
     const close = (): void => {
       if (file !== undefined) closeSync(file)
@@ -144,7 +144,7 @@ class FileBlockLists implements BlockLists {
     return join(this.#folder, `${image}.blocks`)
   }
 
-  /** Calls `use` with an image's file; removes a damaged one. */
+  /** Opens an image's block list and calls `use` with it. Deletes the list if it turns out to be damaged. */
   async #with<T>(image: ImageId, use: (file: FileHandle, blocks: number) => Promise<T>): Promise<T> {
     if (!this.#images.has(image))
       throw new GodwitError({ code: 'NOT_FOUND', what: 'block list', name: image })
@@ -198,7 +198,7 @@ async function verify(path: string, image: ImageId): Promise<void> {
   }
 }
 
-/** Writes the sketch and the head of a file that has its fingerprints, and syncs it. */
+/** Completes a file that already has its fingerprints: writes the sketch and the header, and syncs the file. */
 async function seal(
   path: string,
   { image, blocks, written }: { image: ImageId; blocks: number; written: ReadonlySet<number> },
@@ -227,11 +227,17 @@ async function seal(
 
 const ZEROS = Buffer.alloc(PART_BLOCKS * FINGERPRINT_BYTES)
 
-/** Most of the list of a large disk is zeros, so their checksum is not computed each time. */
+/**
+ * Adds a piece to a running CRC-32. Pieces of zeros take a shortcut, because they make up most of the list of a large
+ * disk.
+ */
 const sumWith = (piece: Uint8Array, sum: number): number =>
   piece.length === ZEROS.length && isZeros(piece) ? sumWithZeros(sum) : crc32(piece, sum)
 
-/** CRC-32 of the same data with ZEROS after it. A CRC is linear: each bit of the sum adds its part. */
+/**
+ * Returns the CRC-32 that results from appending ZEROS to data with the CRC `sum`. A CRC is linear, so each bit of
+ * `sum` contributes a precomputed term.
+ */
 function sumWithZeros(sum: number): number {
   parts ??= Array.from({ length: 33 }, (_, bit) => crc32(ZEROS, bit === 32 ? 0 : 2 ** bit))
   const [none = 0] = parts.slice(32)
@@ -243,7 +249,10 @@ function sumWithZeros(sum: number): number {
 }
 let parts: readonly number[] | undefined
 
-/** `use` must not keep the piece. A part that is not written is zeros. */
+/**
+ * Calls `use` with each part of the list's fingerprints, and with zeros for a part that was not written. `use` must not
+ * keep the buffer, which is reused.
+ */
 async function eachPart(
   file: FileHandle,
   blocks: number,

@@ -26,7 +26,10 @@ import { isZeros } from '../../zeros.ts'
 import { fileFailure } from '../system/durable.ts'
 import { encodeHead, type ManifestHead, placesOf, readAt } from './manifest-file.ts'
 
-/** Most groups of a large sparse disk: known without hashing 2 MiB for each. */
+/**
+ * The cached Merkle leaves of a group of zeros. Most groups of a large sparse disk are zeros, and this saves hashing 2
+ * MiB for each.
+ */
 let leavesOfZeros: Buffer | undefined
 
 export class DraftFile {
@@ -34,10 +37,11 @@ export class DraftFile {
   readonly size: DiskSize
   readonly #file: FileHandle
   /**
-   * A sync has failed. Another one would succeed without writing the lost pages, so the file must not be used further.
+   * Whether a sync has failed. Another sync would succeed without writing the lost pages, so the file must not be used
+   * further.
    */
   isDoubtful = false
-  /** Groups that have more than zeros. Undefined: it is not known which. */
+  /** The groups that have non-zero hashes, or `undefined` for a resumed file, in which they are unknown. */
   readonly #written: Set<number> | undefined
 
   constructor(path: string, size: DiskSize, file: FileHandle, isNew: boolean) {
@@ -50,7 +54,7 @@ export class DraftFile {
   /** Writes hashes of chunks from `index` on. Chunks that are not set are zeros. Throws GodwitError DISK_FULL or IO. */
   set(index: number, hashes: Uint8Array): void {
     const first = placesOf(this.size).hashes + index * HASH_BYTES
-    // Cut where the file's parts end, so that no piece lies in two groups.
+    // The hashes are split at the boundaries of the manifest's parts, so that no piece spans two groups.
     for (
       let at = 0, end = PART_BYTES - ((index * HASH_BYTES) % PART_BYTES);
       at < hashes.length;
@@ -108,13 +112,16 @@ export class DraftFile {
     await unlink(this.path)
   }
 
-  /** Writes the head and the tops before the hashes are known, so that an unfinished file tells its image. */
+  /**
+   * Writes the header and the top Merkle node of each group before the hashes are known, so that an unfinished file
+   * identifies its image.
+   */
   writeTree({ image, tops }: Tree): void {
     this.#write(tops, placesOf(this.size).tops)
     this.#write(encodeHead({ size: this.size, image, tops, runs: { runs: 0, content: 0 } }), 0)
   }
 
-  /** Reads the hashes of a group, as far as they have arrived, into `room`. */
+  /** Reads the hashes of a group, as far as they have arrived, into `groupBuffer`. */
   readGroup(readGroup: number, groupBuffer: Buffer): Promise<Buffer> {
     const bytes = groupChunks(this.size, readGroup) * HASH_BYTES
     return readAt(
@@ -125,7 +132,7 @@ export class DraftFile {
     )
   }
 
-  /** A buffer for successive calls of `group`, 2 MiB. */
+  /** Returns a buffer of up to 2 MiB for successive calls of `readGroup`. */
   groupBuffer(): Buffer {
     return Buffer.alloc(groupChunks(this.size, 0) * HASH_BYTES)
   }

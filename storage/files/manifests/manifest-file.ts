@@ -50,7 +50,7 @@ export type ManifestHead = {
   readonly tops: Uint8Array
 }
 
-/** Offsets in a file. */
+/** Returns the offsets of the sections of a manifest file. */
 export function placesOf(size: DiskSize): { tops: number; leaves: number; hashes: number; end: number } {
   const leaves = BLOCK + groupCount(size) * HASH_BYTES
   const hashes = Math.ceil((leaves + partCount(size) * HASH_BYTES) / BLOCK) * BLOCK
@@ -72,7 +72,10 @@ export function encodeHead({ size, image, runs }: ManifestHead, version = VERSIO
 
 type NoHead = { version: number } | { why: string }
 
-/** The first HEAD_BYTES of a file of this version, or why they are not that. */
+/**
+ * Decodes the header of a manifest file of version `wanted`. Otherwise returns the file's actual version, or why the
+ * header is invalid.
+ */
 export function decodeHead(head: Buffer, wanted: number): Omit<ManifestHead, 'tops'> | NoHead {
   if (head.length < 5 || head.readUInt32BE() !== MAGIC) return { why: 'it is no manifest' }
   const version = head.readUInt8(4)
@@ -86,7 +89,7 @@ export function decodeHead(head: Buffer, wanted: number): Omit<ManifestHead, 'to
   return { size, image: head.toString('hex', 16, 48), runs }
 }
 
-/** The verified head and tops of a file, or why it has none. */
+/** Reads and verifies a file's header and the top Merkle nodes of its groups, or returns why they are invalid. */
 export async function readHead(file: FileHandle): Promise<ManifestHead | NoHead> {
   const head = decodeHead(await readAt(file, HEAD_BYTES, 0), VERSION)
   if (!('image' in head)) return head
@@ -146,7 +149,7 @@ export class FileHashes implements Hashes {
   readonly #size: DiskSize
   readonly #cache: PageCache
   readonly #damaged: () => void
-  /** Cache key of the first part; the groups' leaves have the keys after all parts. */
+  /** The cache key of the manifest's first part. The keys of the groups' leaves follow the keys of all parts. */
   readonly #key: number
 
   /** `damaged` is called when a page has changed, or cannot be read. */
@@ -173,9 +176,9 @@ export class FileHashes implements Hashes {
     const at = (part % GROUP_PARTS) * HASH_BYTES
     const found = this.leaves(Math.floor(part / GROUP_PARTS)).subarray(at, at + HASH_BYTES)
     const chunks = partChunks(this.#size, part)
-    // Most parts of a sparse disk: known without reading them.
+    // A part of zeros is recognized by its leaf, without a read. Most parts of a sparse disk are zeros.
     if (chunks === PART_CHUNKS && Buffer.compare(ZERO_LEAF, found) === 0) return ZERO_PART
-    // A copy, because loading the part may evict the page of its leaf.
+    // The leaf is copied, because loading the part may evict the leaf's page.
     const leaf = new Uint8Array(found)
     return this.#load(this.#key + part, chunks, (into) => {
       this.#pages.part(part, into)

@@ -54,21 +54,21 @@ import {
 } from './shared-manifests.ts'
 import { pairFolders } from './store-marks.ts'
 
-/** Suffix of incomplete manifests. */
+/** The file suffix of incomplete manifests. */
 const DRAFT = '.draft'
-/** The file of shared pages. */
+/** The name of the file with the pages that manifests share. */
 const PARTS = 'parts'
 const FILE = /^([0-9a-f]{64})\.manifest$/
-/** Manifests kept open, 2 KiB each for a terabyte. */
+/** The most manifests that are kept open. Each takes 2 KiB of memory per terabyte of its disk. */
 const OPENED_MAX = 64
-/** Hashes of an image whose version 1 file is read into memory: 8 GiB of chunks. */
+/** A manifest of version 1 is read into memory if its hashes take at most this many bytes, which covers 8 GiB of chunks. */
 const SMALL_BYTES = 1024 * 1024
-/** Read at once from a version 1 file. */
+/** The size of one read from a manifest file of version 1. */
 const READ_BYTES = 256 * 1024
-/** Parts read before other work gets a turn: a millisecond. */
+/** The number of parts that are read before yielding to the event loop, which takes about a millisecond. */
 const WALK_PARTS = 64
 
-/** @param chunks The folder of the chunks that these manifests keep. */
+/** Opens the manifest store in `folder`. @param chunks The folder of the chunks to which these manifests refer. */
 export async function openManifestStore(folder: string, chunks?: string): Promise<Outcome<ManifestStore>> {
   try {
     const images = await namesIn(folder, FILE, (file) => file.endsWith(PARTIAL))
@@ -87,16 +87,22 @@ class FileManifestStore implements ManifestStore {
   readonly #folder: string
   readonly #images: Set<ImageId>
   readonly #pages = new PageCache()
-  /** Least recently opened first. */
+  /** The cache of open manifests, least recently opened first. */
   readonly #opened = new Map<ImageId, Manifest>()
-  /** Manifests that changed on disk: unusable until they are stored again. */
+  /** The manifests that have changed on disk. They are unusable until they are stored again. */
   readonly #damaged = new Set<ImageId>()
   readonly #parts: PartFile
-  /** The slots of the tables of all intact manifests of version 3. The rest of a head is read when it is needed. */
+  /**
+   * For each intact manifest of version 3, the slots of its tables in the file of shared pages. The rest of its header
+   * is read on demand.
+   */
   readonly #shared = new Map<ImageId, SharedHead['tables']>()
-  /** The last change of each image's file, while there is one. */
+  /** For each image whose file is being changed, the last change in its queue. */
   readonly #changes = new Map<ImageId, Promise<unknown>>()
-  /** One at a time: the syncs for thousands of points would keep Raft's from a thread. */
+  /**
+   * The queue that runs deletions one at a time. Otherwise the syncs for thousands of recovery points would leave no
+   * thread for Raft's syncs.
+   */
   #removals: Promise<unknown> = Promise.resolve()
   #isSharing = (): boolean => true
   #drafts = 0
@@ -107,7 +113,7 @@ class FileManifestStore implements ManifestStore {
     this.#parts = new PartFile(join(folder, PARTS))
   }
 
-  /** Called once, before anything else. */
+  /** Rebuilds the reference counts of shared pages from the manifests on disk. Call it once, before any other method. */
   async countReferences(): Promise<void> {
     let isUncertain = false
     for (const [at, image] of [...this.#images].entries()) {
@@ -118,7 +124,7 @@ class FileManifestStore implements ManifestStore {
         retainTables(this.#parts, head.tables)
         this.#shared.set(image, [...head.tables])
       } catch (error) {
-        // A file that cannot be read now may be intact, and any slot may be one of its own.
+        // A manifest that cannot be read now may still be intact and use any slot, so all slots are then retained.
         if (failureOf(error).code !== 'DATA_CORRUPT') isUncertain = true
       }
     }
@@ -169,10 +175,10 @@ class FileManifestStore implements ManifestStore {
       this.#opened.delete(image)
       this.#damaged.delete(image)
       await this.#change(image, async () => {
-        // A change that ended meanwhile has listed it again.
+        // The image is unlisted again, because a change that was ahead in the queue may have added it back.
         this.#images.delete(image)
         this.#opened.delete(image)
-        // Current readers continue for as long as their pages exist.
+        // Current readers of the manifest can continue after the deletion, for as long as their pages exist.
         const removed = this.#removals.then(async () => {
           await unlink(this.#pathOf(image))
           await syncFolder(this.#folder)
@@ -275,7 +281,7 @@ class FileManifestStore implements ManifestStore {
       if (isNew) draft.writeTree(tree)
       const room = draft.groupBuffer()
       for (let group = 0; group < groupCount(tree); group++)
-        // What is not written of a new file is zeros.
+        // A new file is all zeros, so only its non-zero groups are missing. In a resumed file each group is verified.
         if (
           isNew ? !isZeroGroup(tree.tops, group) : !isGroup(tree, group, await draft.readGroup(group, room))
         )
@@ -303,7 +309,8 @@ class FileManifestStore implements ManifestStore {
     try {
       const head = await draft.seal(image)
       return await this.#change(head.image, async () => {
-        // Its readers rely on its slots.
+        // An intact shared manifest of the same image is kept instead of the draft, because its readers rely on its
+        // slots.
         if (this.#shared.has(head.image) && this.#isIntact(head.image)) {
           await unlink(draft.path)
           return this.#get(head.image)
@@ -339,7 +346,10 @@ class FileManifestStore implements ManifestStore {
     return this.#images.has(image) && !this.#damaged.has(image)
   }
 
-  /** The earlier file of the image is gone for good. */
+  /**
+   * Records which slots an image's manifest uses, and releases those of its previous file. That file must already be
+   * durably replaced or deleted.
+   */
   #setShared(image: ImageId, head: SharedHead | undefined): void {
     const earlier = this.#shared.get(image)
     if (head === undefined) this.#shared.delete(image)
@@ -385,7 +395,7 @@ class FileManifestStore implements ManifestStore {
     }
   }
 
-  /** Undefined if its file is gone or has changed. */
+  /** Opens a manifest of version 3. Returns `undefined` if its file is gone or has changed. */
   #openShared(image: ImageId): Manifest | undefined {
     const opened = this.#opened.get(image)
     if (opened !== undefined || !this.#images.has(image)) return opened
@@ -397,7 +407,8 @@ class FileManifestStore implements ManifestStore {
     const { image, size } = head
     const shared = this.#shared.get(image)
     const damaged = (): void => {
-      // Otherwise it has read pages that the image no longer has.
+      // A failed read means damage only if the manifest is still current. Otherwise the reader has read pages that the
+      // image no longer owns.
       if (this.#images.has(image) && this.#shared.get(image) === shared) this.#damaged.add(image)
     }
     const pages =
@@ -463,11 +474,11 @@ function checked({ bytes, chunkBytes }: DiskSize): DiskSize {
   return { bytes, chunkBytes }
 }
 
-/** Up to the end of the new disk. Drops the draft if it fails. */
+/** Copies the hashes of `base` into the draft, up to the end of the new disk. Drops the draft if copying fails. */
 async function copyHashes(base: Manifest, size: DiskSize, draft: ManifestDraft): Promise<ManifestDraft> {
   try {
     for (let group = 0; group < Math.min(groupCount(base), groupCount(size)); group++) {
-      // They are zeros already.
+      // Groups of zeros are skipped, because the draft starts as zeros.
       if (isZeroGroup(base.hashes.tops, group)) continue
       draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, groupChunks(size, group) * HASH_BYTES))
       await setImmediate()

@@ -6,11 +6,17 @@
 import { closeSync, openSync } from 'node:fs'
 import { PART_BYTES } from '../../images/merkle.ts'
 
-/** 8 MiB: the parts in use by a few dozen transfers, or a sixteenth of a terabyte's hashes. */
+/**
+ * The most cached pages (8 MiB). That holds the parts in use by a few dozen transfers, or a sixteenth of a terabyte's
+ * hashes.
+ */
 const PAGES_MAX = 1_024
-/** Each recovery point reads a few pages once. Without this limit they would fill the cache of a peer that needs none of them. */
+/**
+ * Pages that are unused for this long are freed. Each recovery point reads a few pages once, which would otherwise fill
+ * the cache of a peer that needs none of them.
+ */
 const UNUSED_MS = 60_000
-/** A process may open 1,024 files by default. */
+/** The most manifest files that are kept open, out of the 1,024 files that a process may open by default. */
 const FILES_MAX = 32
 
 type Slot = { key: number; readonly bytes: Buffer; page: Buffer; used: boolean }
@@ -29,7 +35,7 @@ export class PageCache {
     this.#nowMs = nowMs
   }
 
-  /** Reserves keys for `count` pages of one manifest; returns the first. */
+  /** Reserves consecutive cache keys for `count` pages of one manifest, and returns the first key. */
   keys(count: number): number {
     const first = this.#keys
     this.#keys += count
@@ -54,10 +60,10 @@ export class PageCache {
     return slot.page
   }
 
-  /** The descriptor of a file, which is opened if necessary. Throws the error of opening it. */
+  /** Returns the descriptor of a file, and opens the file if necessary. Throws if it cannot be opened. */
   descriptor(path: string): number {
     const fd = this.#files.get(path) ?? openSync(path, 'r')
-    // Most recently used last.
+    // Inserting the file again moves it to the end of the map, where the most recently used files are.
     this.#files.delete(path)
     this.#files.set(path, fd)
     for (const [other, oldest] of this.#files) {
@@ -68,7 +74,7 @@ export class PageCache {
     return fd
   }
 
-  /** The file was replaced or deleted: the next read opens it again. */
+  /** Closes a file that was replaced or deleted, so that the next read opens the path again. */
   close(path: string): void {
     const fd = this.#files.get(path)
     if (fd === undefined) return

@@ -24,14 +24,17 @@ import { fileFailure, syncFolder } from '../system/durable.ts'
 
 export class PartFile {
   readonly path: string
-  /** Linux reports a failed sync once, so every draft that has written before it must fail. */
+  /**
+   * The number of failed syncs. Linux reports a failure only once, so drafts use this count to fail if they wrote
+   * before it.
+   */
   failedSyncs = 0
   #fd: number | undefined
   #isNameSynced = false
   #syncs: Promise<unknown> = Promise.resolve()
-  /** References by slot; the file ends with the last. */
+  /** The reference count of each slot. The file ends with the last slot of this array. */
   readonly #counts: number[]
-  /** No slot before this one is free. */
+  /** The slot at which the search for a free slot starts. No earlier slot is free. */
   #firstFree = 1
 
   constructor(path: string) {
@@ -48,7 +51,7 @@ export class PartFile {
     return (this.#counts[slot] ?? 0) > 0
   }
 
-  /** The first free slot, with one reference. */
+  /** Returns the first free slot, and sets its reference count to 1. */
   allocate(): number {
     const free = this.#counts.indexOf(0, this.#firstFree)
     const slot = free === -1 ? this.#counts.length : free
@@ -61,19 +64,22 @@ export class PartFile {
     if (slot !== 0) this.#add(slot, 1)
   }
 
-  /** No slot that exists is freed any more. */
+  /** Adds a reference to every existing slot, so that none of them is freed while this process runs. */
   retainAll(): void {
     for (const slot of this.#counts.keys()) this.retain(slot)
   }
 
-  /** True for the last reference. The content stays until the next `allocate` or `trim`. */
+  /**
+   * Drops a reference to a slot, and returns true if it was the last. The slot's content stays until the next
+   * `allocate` or `trim`.
+   */
   release(slot: number): boolean {
     if (slot === 0 || this.#add(slot, -1) > 0) return false
     this.#firstFree = Math.min(this.#firstFree, slot)
     return true
   }
 
-  /** Returns free slots at the end to the file system. If that fails they are only used again. */
+  /** Truncates the free slots at the end of the file. If that fails, they keep their disk space and are reused later. */
   trim(): void {
     const slots = Math.max(
       0,
@@ -89,11 +95,11 @@ export class PartFile {
       this.#isNameSynced = false
       unlinkSync(this.path)
     } catch {
-      // The next start tries again.
+      // The error is ignored, because the next start trims the file again.
     }
   }
 
-  /** What lies beyond the end of the file is read as zeros; the caller verifies the page. */
+  /** Reads from a slot. Bytes beyond the end of the file read as zeros, and the caller verifies the page. */
   read(slot: number, into: Buffer, offset = 0): Buffer {
     if (slot === 0) return into.fill(0)
     let at = 0
@@ -110,7 +116,10 @@ export class PartFile {
       at += this.#io((fd) => writeSync(fd, bytes, at, bytes.length - at, placeOf(slot) + offset + at))
   }
 
-  /** The caller holds a slot. One sync at a time, so that a failure is counted before the next one succeeds. */
+  /**
+   * Syncs the file. The caller must hold a slot. Syncs run one at a time, so that a failure is counted before the next
+   * sync succeeds.
+   */
   sync(): Promise<void> {
     const synced = this.#syncs.then(async () => {
       await promisify(fdatasync)(this.#descriptor())

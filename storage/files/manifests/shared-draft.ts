@@ -1,8 +1,9 @@
 /**
- * An incomplete manifest of version 3 (shared-manifests.ts). It starts as its base, and copies a part to a slot of its own when
- * a hash in it changes. Its work follows the number of changed parts.
+ * An incomplete manifest of version 3 (shared-manifests.ts). It starts as its base, and copies a part to a slot of its
+ * own when a hash in that part changes. Its cost is proportional to the number of changed parts.
  *
- * Invariant: until `release` it holds a reference to every slot that it has written or shares, so its base may be deleted meanwhile.
+ * Invariant: until `release` it holds a reference to every slot that it has written or shares, so its base may be
+ * deleted meanwhile.
  */
 import { setImmediate } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -39,12 +40,15 @@ export class SharedDraft {
   readonly #failedSyncs: number
   /** The slot of each changed part. */
   readonly #changed = new Map<number, number>()
-  /** Its references to other slots, and to tables. */
+  /** The slots and the tables to which this draft holds references. */
   readonly #slots: number[] = []
   readonly #tables: number[]
   #isReleased = false
 
-  /** `base`: a manifest of the same size in this file; without one all chunks are zeros. */
+  /**
+   * Starts a draft from `base`, a manifest of the same size whose pages are in `file`. Without a base, all chunks are
+   * zeros.
+   */
   constructor(file: PartFile, size: DiskSize, base: Base = zerosOf(size)) {
     retainTables(file, base.tables)
     this.#file = file
@@ -56,7 +60,7 @@ export class SharedDraft {
 
   /** Writes hashes of chunks from `index` on. Throws GodwitError DISK_FULL, IO, or DATA_CORRUPT for a damaged base. */
   set(index: number, hashes: Uint8Array): void {
-    // Its slots may belong to another manifest.
+    // A released draft must not write, because its slots may already belong to another manifest.
     if (this.#isReleased) throw new GodwitError({ code: 'CANCELLED', what: 'the manifest' })
     for (let at = 0; at < hashes.length;) {
       const position = index * HASH_BYTES + at
@@ -135,7 +139,10 @@ export class SharedDraft {
     return table
   }
 
-  /** Whether content has come to end (1) or has ceased to end (-1) just before this chunk, the first of a part. */
+  /**
+   * Returns the change in the number of runs at the part boundary before chunk `index`: 1 if the draft adds a
+   * transition from data to zeros there, -1 if it removes one, and otherwise 0.
+   */
   #endsGainedAt(index: number): number {
     if (index === 0 || index >= chunkCount(this.#size)) return 0
     const wasZeros = (at: number): boolean =>
@@ -154,7 +161,10 @@ export class SharedDraft {
   }
 }
 
-/** `ends`: places where zeros follow content. Each starts a run (runs.ts). */
+/**
+ * Counts the non-zero chunks in a page of hashes. `ends` is the number of positions where zeros follow data, each of
+ * which starts a run (runs.ts).
+ */
 function countOf(page: Buffer) {
   const startsWithZeros = isZeroHash(page, 0)
   let [content, ends, endsWithZeros] = [0, 0, true]

@@ -1,11 +1,13 @@
 /**
- * The file format of manifests, version 3: the pages lie in the slots of one file (part-file.ts), where a manifest shares all
- * that have not changed with the one that it was derived from. No manifest refers to another, so they are deleted in any order.
+ * The file format of manifests, version 3: the pages lie in the slots of one file (part-file.ts), where a manifest
+ * shares its unchanged pages with the manifest from which it was derived. No manifest refers to another, so they can be
+ * deleted in any order.
  *
  *   file   the head as in version 2 (manifest-file.ts), the top of each group, u32 slot of each group's table, u32 CRC-32 of all that
  *   table  u32 slot of the group's leaves, 256 times u32 slot of a part, u32 CRC-32 of all that
  *
- * Slot 0 stands for a part or a group of zeros. A manifest counts as a reference to its tables, and a table as one to its slots.
+ * Slot 0 stands for a part or a group of zeros. A manifest counts as a reference to its tables, and a table as a
+ * reference to its slots.
  */
 import { closeSync, openSync, readFileSync, readSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
@@ -26,7 +28,10 @@ export type SharedHead = ManifestHead & {
 export const encodeShared = (head: SharedHead): Buffer =>
   sealed(Buffer.concat([encodeHead(head, VERSION), head.tops, encodeSlots(head.tables)]))
 
-/** Undefined for another version, and for a damaged file. Throws the error of reading it. */
+/**
+ * Reads a manifest file of version 3. Returns `undefined` if the file has another version or is damaged, and throws if
+ * it cannot be read.
+ */
 export function readShared(path: string, image: ImageId): SharedHead | undefined {
   const start = Buffer.alloc(HEAD_BYTES)
   const fd = openSync(path, 'r')
@@ -62,7 +67,10 @@ export const sharedPages = (
   },
 })
 
-/** The slot of the leaves, then those of the parts. @throws GodwitError DATA_CORRUPT or IO */
+/**
+ * Returns the slots in a group's table: first the slot of its leaves, then the slots of its parts. @throws GodwitError
+ * DATA_CORRUPT or IO
+ */
 export function readTable(file: PartFile, table: number): number[] {
   const bytes = file.read(table, Buffer.allocUnsafe(TABLE_BYTES))
   const slots = decodeSlots(bytes.subarray(0, -4))

@@ -1,8 +1,8 @@
 /**
- * Tells a folder of manifests that is missing from one that is empty. It may be on another disk than the chunks, and without its manifests
- * every chunk looks like garbage.
+ * Uses marker files to distinguish a missing folder of manifests from an empty folder. The manifests may be on another
+ * disk than the chunks, and without them every chunk looks like garbage.
  *
- * Invariant: the folder of the chunks gets its mark after that of the manifests.
+ * Invariant: the chunks' folder gets its marker after the manifests' folder.
  */
 import { join } from 'node:path'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -10,7 +10,10 @@ import { exists, writeWhole } from '../system/durable.ts'
 
 const MARK = 'paired'
 
-/** Marks both folders. @returns Why no chunk may be collected, if the manifests are not those that the chunks were stored with. */
+/**
+ * Writes a marker into both folders. If only the chunks' folder has a marker, the manifests are missing, and the result
+ * is the reason why no chunk may be garbage-collected.
+ */
 export async function pairFolders(chunks: string, manifests: string): Promise<Failure | undefined> {
   const [ofChunks, ofManifests] = [join(chunks, MARK), join(manifests, MARK)]
   if (await exists(ofChunks)) {
@@ -20,7 +23,7 @@ export async function pairFolders(chunks: string, manifests: string): Promise<Fa
   try {
     for (const path of [ofManifests, ofChunks]) await writeWhole(path, () => Promise.resolve())
   } catch {
-    // A peer must start on a full disk. Its next start writes the marks.
+    // The error is ignored, because a peer must start on a full disk. Its next start writes the markers.
   }
   return undefined
 }

@@ -1,9 +1,9 @@
 /** Limits the rate of background work, in real time. */
 
-/** Longest sleep, and so the longest delay when the work is stopped. */
+/** The longest single sleep, which bounds how long it takes to notice that the work was stopped. */
 const SLEEP_MS_MAX = 200
 
-/** Resolves when `bytes` more may be processed; `isStopped` ends the wait. */
+/** Returns a function that waits until `bytes` more may be processed. The wait ends early when `isStopped` returns true. */
 export function limitRate(
   bytesPerSecondMax: number,
   isStopped: () => boolean,

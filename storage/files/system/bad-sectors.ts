@@ -12,7 +12,7 @@ declare const WebAssembly: {
   readonly Memory: new (pages: { initial: number; maximum: number }) => { readonly buffer: ArrayBuffer }
 }
 
-/** `unreadable`: the parts of `content` for which zeros stand. */
+/** The result of a read. `unreadable` lists the parts of `content` that could not be read, and were filled with zeros. */
 export type ReadPart = { readonly content: Buffer<ArrayBuffer>; readonly unreadable: readonly Extent[] }
 
 /** Reads a part of a file into a new buffer, with zeros for what is unreadable or past the end of the file. */
@@ -29,7 +29,8 @@ export async function readAround(file: FileHandle, position: number, into: Uint8
   } catch (error) {
     if (!isIoError(error)) throw error
   }
-  // The page cache fails in units of up to 2 MiB, so the second attempt goes past it where the file system allows that.
+  // The page cache fails in units of up to 2 MiB, so the second attempt bypasses the cache with direct I/O where the
+  // file system allows that.
   await using direct = await open(`/proc/self/fd/${file.fd}`, constants.O_RDONLY | constants.O_DIRECT).catch(
     () => undefined,
   )
@@ -38,7 +39,10 @@ export async function readAround(file: FileHandle, position: number, into: Uint8
   return unreadable
 }
 
-/** Does what `readAround` does, for any source. A read that fails for a bad sector is repeated one block at a time. */
+/**
+ * Fills `into` from any source, with zeros for bad sectors, and returns the unreadable parts. A read that fails for a
+ * bad sector is repeated one block at a time.
+ */
 export async function readByBlocks(
   read: Read,
   position: number,
@@ -65,7 +69,7 @@ export async function readByBlocks(
   return unreadable
 }
 
-/** @returns The number of bytes read, which is less than asked for only at the end of the file. */
+/** Fills `into` from a file, and returns the number of bytes read. The number is smaller only at the end of the file. */
 export async function readFully(file: FileHandle, position: number, into: Uint8Array): Promise<number> {
   let at = 0
   while (at < into.length) {
@@ -76,7 +80,10 @@ export async function readFully(file: FileHandle, position: number, into: Uint8A
   return at
 }
 
-/** Direct I/O takes only whole blocks, and a buffer at the start of a page. In Node only the memory of WebAssembly is sure to be there. */
+/**
+ * Returns a reader that suits direct I/O, which needs whole blocks and a page-aligned buffer. In Node only WebAssembly
+ * memory is certain to be page-aligned.
+ */
 function alignedReader(file: FileHandle): Read {
   const block = Buffer.from(new WebAssembly.Memory({ initial: 1, maximum: 1 }).buffer, 0, BLOCK_BYTES)
   return async (position, into) => {
@@ -88,13 +95,13 @@ function alignedReader(file: FileHandle): Read {
   }
 }
 
-/** Direct I/O reports a medium error as ENODATA. */
+/** Returns whether an error may come from a bad sector. Direct I/O reports a medium error as ENODATA. */
 const isIoError = (error: unknown): boolean =>
   ['EIO', 'ENODATA'].includes((error as NodeJS.ErrnoException).code ?? '')
 
 /**
- * A dead disk or an unreachable server answers EIO too, and its data must not be given up as damaged. Such a disk cannot sync a change of
- * the file's inode, so this throws.
+ * Checks that the disk still works, by syncing a change of the file's inode, and throws otherwise. A dead disk or an
+ * unreachable server also answers reads with EIO, and its data must not be given up as damaged.
  */
 async function confirmDisk(file: FileHandle): Promise<void> {
   await file.chmod((await file.stat()).mode)

@@ -4,7 +4,7 @@ import { access, mkdir, open, readdir, rename, stat, unlink, type FileHandle } f
 import { dirname, join } from 'node:path'
 import { failureOf, type Failure, GodwitError } from '../../../protocols/errors.ts'
 
-/** Suffix of files that are being written, or were when a process crashed. */
+/** The suffix of files that are being written, or that a crashed process has left unfinished. */
 export const PARTIAL = '.partial'
 
 let serial = 0
@@ -21,7 +21,7 @@ export async function writeWhole<T>(
   const partial = `${path}.${process.pid}-${++serial}${PARTIAL}`
   try {
     const replaced = await stat(path).catch(() => undefined)
-    // Replacing /dev/null by a file would break every program on the host.
+    // Only regular files are replaced. Replacing /dev/null, for example, would break every program on the host.
     if (replaced?.isFile() === false)
       throw new GodwitError({ code: 'IO', path, why: 'is not a regular file' })
     const file = await open(partial, 'wx', mode ?? (replaced === undefined ? 0o666 : 0o600))
@@ -42,7 +42,10 @@ export async function writeWhole<T>(
   }
 }
 
-/** The error of a write to an open file has no path, and the operator needs to know which disk is full. */
+/**
+ * Adds `path` to a disk-full error. The error of a write to an open file has no path, and the operator needs to know
+ * which disk is full.
+ */
 export function namingFullDisk(error: unknown, path: string): unknown {
   if (failureOf(error).code === 'DISK_FULL') (error as NodeJS.ErrnoException).path ??= path
   return error
@@ -54,11 +57,14 @@ async function keepAccess(file: FileHandle, { gid, mode, uid }: Stats): Promise<
     () => true,
     () => false,
   )
-  // Without the old group, its access rights must not go to another one.
+  // If the old group could not be kept, the group permissions are cleared, so that they do not pass to another group.
   await file.chmod(mode & (isOwned ? 0o777 : 0o707))
 }
 
-/** Names in a folder, by the first group of `named`. Removes files that a crash left, as `isLeft` tells. */
+/**
+ * Returns the first capture group of `named` for each matching file in a folder. Also deletes the files that `isLeft`
+ * identifies as leftovers of a crash.
+ */
 export async function namesIn(
   folder: string,
   named: RegExp,
@@ -76,7 +82,7 @@ export async function namesIn(
 
 /** Makes file names durable: a file's own fsync does not cover its name. */
 export async function syncFolder(folder: string): Promise<void> {
-  // The client for laptops runs there, and Windows syncs no folder.
+  // Windows cannot sync a folder, and the client for laptops runs there.
   if (process.platform === 'win32') return
   const handle = await open(folder, 'r')
   try {
@@ -86,7 +92,10 @@ export async function syncFolder(folder: string): Promise<void> {
   }
 }
 
-/** Errors on open files do not name the file, and others may name the temporary one beside it. */
+/**
+ * Converts an error to a failure that names `path`. Errors on open files name no file, and other errors may name the
+ * temporary file beside `path`.
+ */
 export function fileFailure(error: unknown, path: string): Failure {
   const failure = failureOf(error)
   if (failure.code === 'DISK_FULL') return { ...failure, path }
@@ -95,7 +104,7 @@ export function fileFailure(error: unknown, path: string): Failure {
     : failure
 }
 
-/** Whether there is a file or folder of that name. */
+/** Returns whether a file or folder exists at `path`. */
 export const exists = (path: string): Promise<boolean> =>
   access(path).then(
     () => true,

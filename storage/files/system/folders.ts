@@ -5,7 +5,10 @@
 import { mkdirSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 
-/** Creates missing parents as well. @returns The outermost folder that it has created; undefined if the folder was there. */
+/**
+ * Creates a folder and its missing parents. Returns the outermost folder that it created, or `undefined` if the folder
+ * existed.
+ */
 export function makeFolder(path: string, mode = 0o777): string | undefined {
   try {
     return makeOne(path, mode)
@@ -22,7 +25,7 @@ function makeOne(path: string, mode: number): string | undefined {
     mkdirSync(path, { mode })
     return path
   } catch (error) {
-    // A folder that exists may also be answered with EROFS or EACCES.
+    // For an existing folder, mkdir may fail with EROFS or EACCES instead of EEXIST, so the folder is checked directly.
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) return undefined
     throw error
   }

@@ -1,11 +1,14 @@
-/** Writes a stream to a file in which its zeros take no room. */
+/** Writes a stream to a sparse file, in which runs of zeros become holes. */
 import type { FileHandle } from 'node:fs/promises'
 import { isZeros } from '../../zeros.ts'
 import type { ByteStream } from '../import/byte-stream.ts'
 
 const PART_BYTES = 1024 * 1024
 
-/** @param before Called before each part of 1 MiB, with its number. */
+/**
+ * Writes the stream in parts of 1 MiB, and skips parts of zeros. @param before Called before each part, with the part's
+ * number.
+ */
 export async function writeWithHoles(
   file: FileHandle,
   stream: ByteStream,

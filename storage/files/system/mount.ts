@@ -1,15 +1,18 @@
 /** A file system that may be missing, or hang, while the peer goes on (node/drivers/common/pools.ts). */
 export type Mount = {
-  /** Of its pool. */
+  /** The name of the pool on this file system. */
   readonly name?: string
-  /** It is no longer configured, so the store copies out what it still needs. */
+  /** Whether the pool is no longer configured, so that the store copies out the data that it still needs. */
   readonly isLeaving?: boolean
   readonly isAway: boolean
-  /** Settles as `work` does, or fails with IO once the file system is away. Work that has begun goes on. */
+  /** Runs `work`, but fails with IO as soon as the file system is unavailable. Work that has begun is not cancelled. */
   guard<T>(work: () => Promise<T>): Promise<T>
-  /** As `guard`, for a call of which there may be many. Only some run at once, because each that hangs keeps a thread. */
+  /**
+   * Works like `guard`, for calls that may be numerous. Their concurrency is limited, because each call that hangs
+   * occupies a thread.
+   */
   read<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** That of the data folder. */
+/** The mount of the data folder, which is always available. */
 export const ALWAYS_THERE: Mount = { isAway: false, guard: (work) => work(), read: (work) => work() }

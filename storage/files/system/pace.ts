@@ -1,14 +1,20 @@
 /**
- * Lets background work give way to guests that use the same disk and the same cores. The work runs in short turns, one at a time, and
- * rests after each. While it is urgent, its turns run at once and side by side.
+ * Lets background work give way to guests that use the same disk and the same cores. The work runs in short turns, one
+ * at a time, and pauses after each. While the work is urgent, its turns run concurrently and without pauses.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** The rest after a turn, over the time that the turn took. A turn on a busy disk takes longer, so the work then rests longer too. */
+/**
+ * The length of the pause after a turn, as a multiple of the turn's duration. A turn on a busy disk takes longer, so
+ * the pause then grows too.
+ */
 const REST_PER_TURN = 1
-/** The answer to whether the work is urgent holds for this long. No rest is longer, so a change is noticed in time. */
+/** How long the answer to whether the work is urgent is cached. No pause is longer, so a change is noticed in time. */
 const ASK_MS = 500
-/** A guest's flush waits for all that was sent to the disk before it. A disk writes this much in some milliseconds. */
+/**
+ * Background writes are synced after this many bytes, which a disk writes in a few milliseconds. A guest's flush has to
+ * wait for all data that was sent to the disk before it.
+ */
 const SYNC_BYTES = 512 * 1024
 
 export class Pace {
@@ -36,7 +42,7 @@ export class Pace {
     return turn
   }
 
-  /** Returns a function that counts written bytes, and calls `sync` after every few of them unless the work is urgent. */
+  /** Returns a function that counts written bytes, and calls `sync` after every SYNC_BYTES unless the work is urgent. */
   syncing(sync: () => Promise<void>): (writtenBytes: number) => Promise<void> {
     let unsyncedBytes = 0
     return async (writtenBytes) => {

@@ -2,8 +2,9 @@
 import { stat } from 'node:fs/promises'
 
 /**
- * Asks the file system about both paths at the same time. The answer must not be remembered, and neither must an inode number: when a
- * folder is copied to another disk, its files get other numbers, and the earlier numbers may then belong to other files.
+ * Returns whether two paths name the same inode, by querying both at the same time. The answer must not be cached, and
+ * neither must an inode number: when a folder is copied to another disk, its files get other numbers, and the earlier
+ * numbers may then belong to other files.
  *
  * @returns False if one of the paths does not exist.
  */

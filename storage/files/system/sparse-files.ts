@@ -6,17 +6,17 @@ import { lastLine, runToEnd } from '../workers/subprocess.ts'
 
 /** The unit of `stat().blocks` on every file system. */
 const STAT_BLOCK_BYTES = 512
-/** qemu-io takes less than 2 GiB in one command. */
+/** The largest hole in one command of qemu-io, which accepts only lengths below 2 GiB. */
 const HOLE_BYTES_MAX = 1024 ** 3
 
-/** Returns the room that a file takes, which is less than its size if it has holes. */
+/** Returns the disk space that a file takes, which is less than its size if it has holes. */
 export const roomOf = ({ blocks }: { readonly blocks: number }): number => blocks * STAT_BLOCK_BYTES
 
 /**
- * These parts of a file read as zeros afterwards, and take no room where the file system has holes. Not synced. qemu-io
- * takes any number of them at once.
+ * Punches holes in a file, without syncing it. The extents read as zeros afterwards, and take no space if the file
+ * system supports holes. One run of qemu-io handles any number of extents.
  *
- * @param locking With `on` it fails if a QEMU has the file open.
+ * @param locking With `on`, the call fails if a QEMU has the file open.
  */
 export async function punchHoles(
   path: string,
@@ -24,7 +24,8 @@ export async function punchHoles(
   locking: 'on' | 'off',
 ): Promise<void> {
   const holes: { start: number; length: number }[] = []
-  // The last cluster of an overlay may end past its file.
+  // The extents are clipped to the file's size, because the last cluster of an overlay may end past the end of its
+  // file.
   const { size } = await stat(path)
   for (const { start, length } of extents.toSorted((a, b) => a.start - b.start))
     for (let at = start, end = Math.min(size, start + length); at < end; at += HOLE_BYTES_MAX) {
@@ -36,7 +37,8 @@ export async function punchHoles(
   if (holes.length === 0) return
   const file = `driver=file,locking=${locking},discard=unmap,filename=${path.replaceAll(',', ',,')}`
   const input = holes.map(({ start, length }) => `write -q -z -u ${start} ${length}\n`).join('')
-  // It prints a prompt for each command. It must not outlive this process: the next one may write to these parts.
+  // qemu-io must not outlive this process, because the next peer process may write to these extents. Its output has no
+  // limit, because it prints a prompt for each command.
   const argv = ['setpriv', '--pdeathsig', 'KILL', 'qemu-io', '-t', 'unsafe', '--image-opts', file]
   const { startError, status, stderr, stdout } = await runToEnd(argv, { input, outputBytesMax: Infinity })
   if (status === 0) return
@@ -48,7 +50,10 @@ export async function punchHoles(
   )
 }
 
-/** Copies files with their holes, times and links among each other. Not synced. @param to A folder, or the new name of one file. */
+/**
+ * Copies files with their holes, times and hard links to each other, without syncing them. @param to A folder, or the
+ * new name of one file.
+ */
 export async function copySparse(files: readonly string[], to: string, signal?: AbortSignal): Promise<void> {
   const argv = [
     'setpriv',

@@ -12,7 +12,8 @@ import { decoding, refuseDelta } from '../../images/delta.ts'
 import { inWorker } from './pack-pool.ts'
 
 export const blockWork: BlockWork = {
-  // It is the unpacked content that fills the heap, however small a chunk's frame is.
+  // The full chunk size is reported to `noteBulk`, because the unpacked content fills the heap, however small the frame
+  // is.
   unpack(chunk, done) {
     noteBulk(CHUNK_BYTES, { leavesGarbage: true })
     answer(done, async () => (await inWorker('unpack', [chunk]))[0] ?? new Uint8Array())
@@ -67,7 +68,8 @@ class StreamDecoder implements DeltaDecoder {
   async #open(): Promise<ZstdDecompress> {
     const contents = this.#dictionary.length === 0 ? [] : await inWorker('unpack', this.#dictionary)
     const stream = createZstdDecompress(decoding(this.#bytes, contents))
-    // `passed` reports errors to the caller; between two parts there is none.
+    // `writePart` reports errors to the caller. This listener covers the time between two parts, when no caller is
+    // waiting.
     stream.on('error', () => {})
     stream.on('data', (some: Uint8Array) => {
       this.#readBytes += some.length
@@ -80,7 +82,7 @@ class StreamDecoder implements DeltaDecoder {
   }
 }
 
-/** Resolves when everything that the part unpacks to has been read. */
+/** Writes a part to the decompressor, and resolves when all of its output has been read. */
 function writePart(stream: ZstdDecompress, part: Uint8Array, last: boolean): Promise<void> {
   return new Promise((resolve, reject) => {
     const refuse = (): void => {

@@ -1,8 +1,9 @@
 /**
- * A child process that takes calls and makes calls (thread-calls.ts): `Child` is the end that starts it, `serveParent` the other one.
- * Unlike a thread it has its own pool of threads for files, can be killed while it hangs in the kernel, and returns all of its memory.
+ * A child process that takes calls and makes calls (thread-calls.ts): `Child` is the parent's end, and `serveParent` is
+ * the child's end. Unlike a thread, a child process has its own pool of threads for files, can be killed while it hangs
+ * in the kernel, and returns all of its memory.
  *
- * Invariant: it does not outlive its peer, which holds the lock of the data folder.
+ * Invariant: the child does not outlive its peer, which holds the lock of the data folder.
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -11,24 +12,27 @@ import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
 type Terms = {
-  /** Its source file. A package has the compiled one in its place. */
+  /** The child's source file. An installed package has the compiled file in its place. */
   readonly file: URL
   readonly args?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
-  /** Answer the calls of the child. */
+  /** The handlers for calls from the child. */
   readonly handlers?: Handlers
-  /** What open calls fail with when the process ends. */
+  /** Builds the error with which open calls fail when the process ends. */
   readonly errorOf: (why: string) => Error
-  /** It is asked to exit after this long without an open call. */
+  /** The child is asked to exit after this long without an open call. */
   readonly idleMs: number
 }
 
-/** It keeps its parent alive only while a call to it is open. */
+/**
+ * The parent's handle on a child process. It keeps the parent's event loop alive only while a call to the child is
+ * open.
+ */
 export class Child {
   readonly calls: ThreadCalls
-  /** Whether it has ended in order. */
+  /** Resolves when the child has exited, with whether its exit status was 0. */
   readonly exited: Promise<boolean>
-  /** It takes no more calls. */
+  /** Whether the child is exiting, and so takes no more calls. */
   isEnding = false
   readonly #process: ChildProcess
 
@@ -38,7 +42,7 @@ export class Child {
       env: { ...process.env, ...compiledCode(), ...env },
       serialization: 'advanced',
       stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-      // Ctrl-C is for the peer, which then ends its children in order.
+      // The child is detached so that Ctrl-C reaches only the peer, which then shuts its children down cleanly.
       detached: true,
     })
     this.#process = child
@@ -48,7 +52,7 @@ export class Child {
       if (!isWaiting) idle = setTimeout(() => this.retire(), idleMs).unref()
       for (const handle of [child, child.channel]) handle?.[isWaiting ? 'ref' : 'unref']()
     }
-    // A call that cannot be sent fails when the process has ended.
+    // Send errors are ignored, because a call that cannot be sent fails anyway when the process exits.
     const send = (message: Message): void => void (child.connected && child.send(message, () => {}))
     this.calls = new ThreadCalls({ send, waits }, handlers)
     child.on('message', (message: Message) => this.calls.receive(message))
@@ -63,7 +67,7 @@ export class Child {
     })
   }
 
-  /** Whether its main thread is stopped, or waits in the kernel, at this moment. */
+  /** Returns whether the child's main thread is stopped, or in uninterruptible sleep, at this moment. */
   isHeld(): boolean {
     try {
       return /\) [DTt] [^)]*$/.test(readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1'))
@@ -72,13 +76,16 @@ export class Child {
     }
   }
 
-  /** Calls its handler `exit`, which finishes what is in progress. */
+  /** Asks the child to exit by calling its handler `exit`, which finishes the work in progress. */
   retire(): void {
     this.isEnding = true
     this.calls.call('exit', undefined).catch(() => {})
   }
 
-  /** Open calls fail with `why` at once. A process that hangs in the kernel may exit much later, and is not waited for. */
+  /**
+   * Kills the child, and fails open calls with `why` at once. A process that hangs in the kernel may exit much later,
+   * and is not waited for.
+   */
   kill(why: Error): void {
     this.isEnding = true
     this.calls.end(why)
@@ -87,9 +94,9 @@ export class Child {
   }
 }
 
-/** In the child: answers calls. `title` is what `ps` shows. */
+/** Serves the parent's calls in the child process. `title` is the process name that `ps` shows. */
 export function serveParent(title: string, handlers: Handlers): ThreadCalls {
-  // With a callback, a send to a peer that has died is no uncaught error.
+  // The empty callback keeps a send to a dead peer from becoming an uncaught error.
   const send = (message: Message): void => void process.send?.(message, undefined, {}, () => {})
   const calls = new ThreadCalls({ send }, handlers)
   process.title = title
@@ -97,7 +104,8 @@ export function serveParent(title: string, handlers: Handlers): ThreadCalls {
   if (!process.connected) die()
   process.on('disconnect', die)
   process.on('message', (message: Message) => calls.receive(message))
-  // A signal for all processes of a service must not end it before its peer has asked it to.
+  // SIGTERM is ignored, so that a signal to all processes of the service does not end the child before its peer asks it
+  // to exit.
   process.on('SIGTERM', () => {})
   return calls
 }

@@ -1,10 +1,13 @@
-/** Node's cache of compiled code, which threads and child processes do not inherit. */
+/** Passes Node's compile cache on to threads and child processes, which do not inherit it. */
 import { getCompileCacheDir } from 'node:module'
 import { dirname } from 'node:path'
 
-/** For their environment. With it they start in a third of the time. */
+/**
+ * Returns the environment variable that gives a thread or child process the compile cache, with which it starts in a
+ * third of the time.
+ */
 export function compiledCode(): { NODE_COMPILE_CACHE?: string } {
   const folder = getCompileCacheDir()
-  // Inside the cache's folder there is one for each version of Node.
+  // The parent folder is passed, because Node adds a subfolder for its own version.
   return folder === undefined ? {} : { NODE_COMPILE_CACHE: dirname(folder) }
 }

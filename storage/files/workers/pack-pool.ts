@@ -12,38 +12,50 @@ import { availableParallelism } from 'node:os'
 import type { Input, Output, Task } from './pack-worker.ts'
 import { Thread } from './thread.ts'
 
-/** Buffers in `transfer` are handed to the worker without a copy, and are unusable here afterwards. */
+/**
+ * Runs a task on a worker. Buffers in `transfer` are handed to the worker without a copy, and are unusable here
+ * afterwards.
+ */
 export type RunTask = <T extends Task>(
   task: T,
   input: Input<T>,
   transfer?: readonly ArrayBuffer[],
 ) => Promise<Output<T>>
 
-/** More threads are faster than the disks of a small site. */
+/** A pool has at most 8 workers: more would compress faster than the disks of a small site can write. */
 export const WORKERS = Math.min(availableParallelism(), 8)
 /** A worker reads and hashes this much of a disk in one job. */
 export const JOB_BYTES = 2 * 1024 * 1024
 
 /**
- * Heap limit of a worker, which needs a quarter of it. V8 collects external buffers in proportion to this limit:
- * without one, an import with two workers takes 250 MiB instead of 130, and no less CPU. A message that does not fit
- * ends the whole process, so large data must be in buffers.
+ * The heap limit of a worker, which needs a quarter of it. V8 collects external buffers in proportion to this limit:
+ * without a limit, an import with two workers takes 250 MiB instead of 130, and no less CPU. A message that does not
+ * fit ends the whole process, so large data must be in buffers.
  */
 const HEAP_MIB = 32
-/** An idle worker takes 10 MiB of memory, and a new one up to 300 ms of a slow CPU. */
+/**
+ * A worker ends after being idle for this long. An idle worker takes 10 MiB of memory, and starting a new worker takes
+ * up to 300 ms on a slow CPU.
+ */
 const IDLE_MS = 5_000
 /** If work returns within this time, as for a recovery point every 30 s, the workers wait this long for more. */
 const PERIOD_MS_MAX = 40_000
 
 export class PackPool {
-  /** The last one is taken first, so that the others can end. */
+  /**
+   * The idle workers, with their idle timers. The most recently used worker is taken first, so that the others can time
+   * out.
+   */
   readonly #free = new Map<Thread, NodeJS.Timeout>()
   readonly #waiting: ((thread: Thread) => void)[] = []
   #users = 0
   #usedAtMs = -Infinity
   #idleMs = IDLE_MS
 
-  /** Runs `use` with a worker of its own, so that a task finds what the previous one left there. */
+  /**
+   * Runs `use` with exclusive use of one worker, so that a task can use the state that the previous task left in that
+   * worker.
+   */
   readonly withWorker = async <T>(use: (ask: RunTask) => Promise<T>): Promise<T> => {
     const thread =
       this.#users < WORKERS

@@ -41,21 +41,24 @@ import {
 import { serve } from './thread.ts'
 
 type Scan = {
-  /** Position of each chunk on the disk, ascending. */
+  /** The position of each chunk on the disk, in ascending order. */
   readonly chunks: readonly ChunkAt[]
   /** The chunks, concatenated, or the open files to read them from. */
   readonly from: Uint8Array | number | Overlaid
   readonly fingerprints: boolean
-  /** Pieces of `bytes` of a disk of `diskBytes`; gaps between the chunks in a piece are zeros. */
+  /**
+   * Requests the hashes of torrent pieces of size `bytes`, on a disk of size `diskBytes`. Gaps between the chunks of a
+   * piece count as zeros.
+   */
   readonly pieces?: { readonly bytes: number; readonly diskBytes: number }
 }
 
 type Scanned = {
-  /** 32 bytes for each chunk, zeros for a chunk of zeros. */
+  /** The SHA-256 of each chunk, concatenated. A chunk of zeros has 32 zero bytes. */
   readonly hashes: Uint8Array
-  /** A list for each chunk, as in fingerprint.ts; undefined for a chunk of zeros. */
+  /** The block fingerprints of each chunk, as in fingerprint.ts, or `undefined` for a chunk of zeros. */
   readonly fingerprints?: readonly (Uint8Array | undefined)[]
-  /** Number and SHA-1 of each piece with any of the chunks. */
+  /** The index and SHA-1 of each torrent piece that contains any of the chunks. */
   readonly pieces?: readonly (readonly [index: number, sha1: Uint8Array])[]
 }
 
@@ -68,14 +71,17 @@ type Packed = {
 type Tasks = {
   readonly scan: (scan: Scan) => Scanned
   /**
-   * Packs chunks of the last scan, given by their number in it. The frames go into `room`, or into a larger buffer if
-   * they need one.
+   * Compresses chunks of the last scan, given by their position in that scan. The frames go into the buffer `room`, or
+   * into a larger buffer if needed.
    */
   readonly pack: (job: {
     readonly wanted: readonly number[]
     readonly level: number
     readonly room: ArrayBuffer
-    /** In the order of `wanted`. A chunk becomes a patch on its base, if that has at most `bytesMax`. */
+    /**
+     * The patch base for each chunk, in the order of `wanted`. A chunk becomes a patch if the patch takes at most
+     * `bytesMax`.
+     */
     readonly bases?: readonly ((PatchBase & { readonly bytesMax: number }) | undefined)[]
   }) => Packed
   /** Tasks for merges (../in-place/overlaid-chunks.ts). */
@@ -92,14 +98,20 @@ type Tasks = {
   readonly fingerprints: (chunk: StoredChunk) => Uint8Array
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
   readonly press: (pressed: DeltaInput) => Uint8Array
-  /** Tasks for patches (images/patch.ts). The last frame of each of these chains is the whole chunk to make a patch of. */
+  /**
+   * Makes a patch (images/patch.ts) for each chain. A chain's last frame is the whole new chunk, and the frames before
+   * it are the base.
+   */
   readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
-  /** Empty if too much changes, like the next. */
+  /** Makes a patch from `base` to `frame`. Here and in `join`, the result is empty if too much of the chunk changes. */
   readonly patchOn: (job: { readonly base: PatchBase; readonly frame: Uint8Array }) => Uint8Array
   readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
-  /** Empty if the chain does not lead to `id`. */
+  /** Rebuilds a chunk's content from its chain. The result is empty if the content does not match `id`. */
   readonly content: (chunk: { readonly id: ChunkId; readonly chain: Chain }) => Uint8Array
-  /** The chunk as one frame, which is empty in the form `none`; no frame if the chain does not lead to `id`. */
+  /**
+   * Rebuilds a chunk as one frame, which is empty in the form `none`. Returns no frame if the content does not match
+   * `id`.
+   */
   readonly rebuild: (chunk: {
     readonly id: ChunkId
     readonly chain: Chain
@@ -218,7 +230,7 @@ function readAll(file: number, chunks: Scan['chunks']): void {
       throw Object.assign(new Error('it became shorter while it was read'), { code: 'EIO' })
 }
 
-/** The scan contains every chunk of these pieces that is not zeros. */
+/** Returns the SHA-1 of each torrent piece in the scan. The scan must contain every non-zero chunk of these pieces. */
 function piecesOf(
   { chunks }: Scan,
   { bytes, diskBytes }: NonNullable<Scan['pieces']>,
@@ -243,7 +255,7 @@ function piecesOf(
   return pieces
 }
 
-/** Large buffers are handed back without a copy. */
+/** Returns the large buffers in a task's result, which are transferred to the main thread without a copy. */
 function transferOf(value: Output<Task>): ArrayBuffer[] {
   if (value === undefined) return []
   if ('room' in value) return [value.room]

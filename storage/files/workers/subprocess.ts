@@ -1,4 +1,7 @@
-/** Runs other programs, without a shell. It reports how a program has ended; the caller makes its own failure of that. */
+/**
+ * Runs other programs, without a shell. It reports how a program has ended, and leaves it to the caller to turn that
+ * into an error.
+ */
 import { type ChildProcessWithoutNullStreams, spawn, type SpawnOptions } from 'node:child_process'
 import type { Readable } from 'node:stream'
 
@@ -7,14 +10,17 @@ const TAIL_BYTES = 4_000
 const OUTPUT_BYTES_MAX = 1024 * 1024
 
 type Exit = {
-  /** Null unless the program has ended by itself. */
+  /** The exit status, or `null` if the program was killed or did not start. */
   readonly status: number | null
   readonly signal: NodeJS.Signals | null
   readonly stderr: string
   readonly startError?: NodeJS.ErrnoException | undefined
 }
 
-/** For a program whose input or output is a stream. Unless `env` is given, it gets this process's environment and the C locale. */
+/**
+ * Starts a program whose input or output is a stream. Unless `env` is given, it gets this process's environment and the
+ * C locale.
+ */
 export function startProgram(
   [program = '', ...args]: readonly string[],
   options: SpawnOptions = {},
@@ -23,7 +29,7 @@ export function startProgram(
   const child = spawn(program, args, { ...options, env, killSignal: 'SIGKILL' })
   let tail = Buffer.alloc(0)
   child.stderr?.on('data', (part: Buffer) => (tail = Buffer.concat([tail, part]).subarray(-TAIL_BYTES)))
-  // The program may end before it has read its input.
+  // Write errors are ignored, because the program may exit before it has read its input.
   child.stdin?.on('error', () => {})
   const ended = new Promise<Exit>((resolve) => {
     child.on('close', (status, signal) => resolve({ status, signal, stderr: tail.toString() }))
@@ -34,13 +40,16 @@ export function startProgram(
   return { child: child as ChildProcessWithoutNullStreams, ended }
 }
 
-/** With `detached` a limit also ends the processes that the program has started. */
+/** The options of `runToEnd`. With `detached`, reaching a limit also kills the processes that the program has started. */
 type Terms = Pick<SpawnOptions, 'cwd' | 'detached' | 'env' | 'signal' | 'stdio'> & {
   readonly input?: string | undefined
   readonly timeoutMs?: number
-  /** The limit for standard output, and again for standard error. */
+  /** The size limit of standard output and, separately, of standard error. */
   readonly outputBytesMax?: number
-  /** It is an operator's program: it may log any amount to standard error, and once killed it is not waited for. */
+  /**
+   * Whether the program is supplied by an operator. Such a program may log any amount to standard error, and is not
+   * waited for once it is killed.
+   */
   readonly isForeign?: boolean
 }
 
@@ -59,7 +68,7 @@ export async function runToEnd(argv: readonly string[], terms: Terms): Promise<R
     killedFor ??= limit
     if (options.detached) killGroup(child.pid)
     else child.kill('SIGKILL')
-    // A process that the program has started may keep the pipes open.
+    // The pipes are destroyed, because a process that the program has started may keep them open.
     child.stdout?.destroy()
     child.stderr?.destroy()
     if (isForeign) abandoned.resolve({ status: null, signal: 'SIGKILL', stderr: '' })
@@ -89,7 +98,7 @@ export async function runToEnd(argv: readonly string[], terms: Terms): Promise<R
   return { ...exit, status, stdout: Buffer.concat(output), stderr, killedFor }
 }
 
-/** What a program prints, whatever its exit status; empty when there is no such program. */
+/** Returns a program's standard output, whatever its exit status, or an empty string if there is no such program. */
 export const outputOf = async (argv: readonly string[], timeoutMs: number): Promise<string> =>
   (await runToEnd(argv, { timeoutMs })).stdout.toString().trim()
 
@@ -99,6 +108,6 @@ function killGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL')
   } catch {
-    // All of its processes have ended.
+    // The kill fails if all processes of the group have already exited.
   }
 }

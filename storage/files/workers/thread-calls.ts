@@ -1,5 +1,5 @@
 /**
- * Calls between a thread and the one that started it (thread.ts), in both directions. A failure is thrown at the
+ * Makes remote calls between a thread and its parent (thread.ts), in both directions. A failure is thrown at the
  * caller. Buffers in `transfer` are handed over without a copy.
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -11,7 +11,7 @@ export type Message =
 
 type Port = {
   send(message: Message, transfer: readonly ArrayBuffer[]): void
-  /** Whether any call is open. */
+  /** Notifies the port of whether any call is waiting for its answer. */
   waits?(isWaiting: boolean): void
 }
 
@@ -43,7 +43,7 @@ export class ThreadCalls {
     })
   }
 
-  /** The other end is gone: all open calls fail with the reason. */
+  /** Fails all open and later calls with `why`. Call it when the other end is gone. */
   end(why: Error): void {
     this.#ended ??= why
     for (const { reject } of this.#waiting.values()) reject(why)
@@ -72,7 +72,7 @@ export class ThreadCalls {
   }
 }
 
-/** Copies bytes into a buffer of their own, which can be handed over. */
+/** Copies bytes into a buffer of their own, which can be transferred to another thread. */
 export function ownCopy(bytes: Uint8Array): { bytes: Uint8Array; transfer: ArrayBuffer[] } {
   const copy = new Uint8Array(bytes)
   return { bytes: copy, transfer: [copy.buffer] }
