@@ -1,9 +1,9 @@
 /**
- * What becomes of a move that a restart of its source has interrupted.
+ * Resolves a move that a restart of its source has interrupted.
  *
- *   a move with a mark             goes on from the logs (node/features/moves/host/moves.ts)
- *   a move without one             begins again under its id, unless its VM has changed
- *   a move that a log has decided  ends as that log says; without its checks it has failed
+ *   a move that the site's log has marked   continues from the logs (node/features/moves/host/moves.ts)
+ *   a move that is not marked yet           starts again under the same id, unless its VM has changed
+ *   a move that a log has decided           ends as that log says; the job fails if its `--check` is unfinished
  */
 import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -17,9 +17,9 @@ import type { Context } from './context.ts'
 import { beginAgain, type MoveOrder } from './move.ts'
 import { showRecordedMove } from './recorded-moves.ts'
 
-/** For the logs and the destination of a move: as long as a move waits for its link. */
+/** The timeout for reaching the logs and the destination. It equals the time that a move waits for its link. */
 const AWAY_MS = 30 * 60_000
-/** For a guest to run at its destination, as in migration/move/source.ts. */
+/** The timeout for a guest to run at its destination, as in migration/move/source.ts. */
 const CONFIRM_MS = 60_000
 
 const firstLookMs = memory(({ ports }) => ports.clock.nowMs())
@@ -29,7 +29,7 @@ export function* lookAtMove(context: Context, { view: { id } }: Interrupted): Ro
   const { config, jobs, ports } = context
   const order = jobs.interrupted(id)?.order as MoveOrder | undefined
   let read = yield* attempt(catchUp(context, 'site'))
-  // A move inside the site goes on while the site is cut off.
+  // A move inside the site does not need the mesh's log, so it continues while the site is cut off.
   if (read.ok && order?.to.site !== config.identity.site) read = yield* attempt(catchUp(context, 'mesh'))
   const recorded = yield* showRecordedMove(context, id)
   const job = jobs.interrupted(id)
@@ -67,7 +67,8 @@ function resolveMove(
   const isMarked = Object.values(agreement.site.state.vms).some(({ move }) => move?.m === id)
   if (!isLate && (!isCurrent || isMarked)) return
   const found = order && findVm(context, order.vm)
-  // Later moves have taken its place in the logs. Only this one can have taken the VM from a host that was down.
+  // Later moves have replaced this move in the logs. It must have succeeded, because no other move can have taken the
+  // VM from a host that was down.
   if (found?.ok === true && found.value.host !== config.identity.peer && !UNMARKED.has(job.phase))
     return moved({ host: found.value.host, vm: found.value.id, to: uniqueNameOf(context, found.value.host) })
   if (job.phase === 'cancelling')

@@ -1,6 +1,7 @@
 /**
- * `vm move --to auto`, on the VM's host. A VM with `placement.otherSites` goes to the best offer of all sites, its own included. Any
- * other stays in its site; if that has no host for it, the refusal names a site that has one.
+ * Chooses the destination of `vm move --to auto`, on the VM's host. A VM with `placement.otherSites` goes to the best
+ * offer of all sites, including its own site. Any other VM stays in its site. If that site has no host for the VM, the
+ * refusal names a site that has one.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
@@ -16,18 +17,24 @@ import { choiceOf, type Collected, collectOffers, noSiteFor, type Offered } from
 import { boundTo } from '../../placement/groups.ts'
 import type { Context } from './context.ts'
 
-/** For all forecasts of one choice: the command waits 30 s for its job. A later one still serves the next request. */
+/**
+ * The time limit for all forecasts of one choice, because the command waits only 30 s for its job. A forecast that ends
+ * later is still cached for the next request.
+ */
 const FORECASTS_MS = 12_000
-/** A command asks for its forecast and then for the move. Both go by the same figures, and so to the same site. */
+/**
+ * The time for which a forecast is cached. A command asks for a forecast and then for the move, and both must use the
+ * same figures to choose the same site.
+ */
 const FORECAST_KEPT_MS = 60_000
-/** A refusal does not wait longer for the site that it could name. */
+/** The longest time that a refusal waits to find another site that it can suggest. */
 const ADVICE_MS = 3_000
 
 type Found = Target & { readonly host: PeerId }
 
 type Move = {
   readonly vm: SiteVm
-  /** Its fleet keeps it at its site. */
+  /** Whether the VM's fleet forbids moving it to another site. */
   readonly isBound: boolean
   /** Checks a move to that site, and returns the host that the site chooses. */
   readonly check: (site: string) => Routine<Target>
@@ -37,7 +44,8 @@ type Move = {
 
 export function* chooseDestination(context: Context, move: Move): Routine<Target> {
   const { guestAccess, identity } = context.config
-  // Other sites may ask such a host for a move with `auto`, and could enter the guest where it arrives.
+  // A host that keeps other sites out of its guests never chooses another site. Otherwise another site could request a
+  // move with `auto`, and enter the guest where it arrives.
   const mayLeave = guestAccess !== 'site' && allowsOtherSites(context, move.vm)
   const home = yield* attempt(move.check(identity.site))
   if (move.isBound) return must(home)
@@ -52,7 +60,10 @@ export function* chooseDestination(context: Context, move: Move): Routine<Target
   refuse({ ...refusal, next: refusal.next === undefined ? next : `${next}; or ${refusal.next}` })
 }
 
-/** The others of a `together` group would follow the first that leaves. */
+/**
+ * Returns whether the VM and all members of its `together` groups allow other sites, because the members would follow
+ * the first VM that leaves.
+ */
 function allowsOtherSites({ agreement }: Context, vm: SiteVm): boolean {
   const allows = (each: SiteVm): boolean => specOf(each).placement?.otherSites === true
   return allows(vm) && boundTo(vm, Object.values(agreement.site.state.vms), () => true).every(allows)
@@ -79,7 +90,7 @@ function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collec
   const others = [...worse.map(({ site }) => ({ site, why: 'the guest would have to restart' })), ...refusals]
   const endMs = context.ports.clock.nowMs() + FORECASTS_MS
   const timed: (Offered<Found> & { seconds: number })[] = []
-  // In turn, because tests of speed would share this site's uplink.
+  // The offers are forecast one after the other, because parallel speed tests would share this site's uplink.
   for (const offer of able) {
     const seconds = able.length === 1 ? 0 : yield* estimateSeconds(context, move, offer.found, endMs)
     if (seconds !== undefined) timed.push({ ...offer, seconds })
@@ -90,7 +101,10 @@ function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collec
   return { ...best.found, choice: choiceOf(ranking, others) }
 }
 
-/** Guesses from the VM's size if there is no forecast by `endMs`. Returns undefined if the host refuses the disks. */
+/**
+ * Estimates the transfer time of a move from a forecast, or from the VM's size if no forecast arrives by `endMs`.
+ * Returns `undefined` if the host refuses the disks.
+ */
 function* estimateSeconds(
   context: Context,
   move: Move,

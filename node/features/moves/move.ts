@@ -1,4 +1,4 @@
-/** Starts a move, or predicts it, once both ends have checked that it can end well. */
+/** Starts or forecasts a move, once the source and the destination have checked that it can succeed. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { attempt, type Routine, suspend } from '../../base/routine.ts'
 import { namesSigners } from '../../state/signers.ts'
@@ -38,7 +38,7 @@ import type { Context, Handlers } from './context.ts'
 import { isOfProgram } from '../../vm/runtimes.ts'
 import { checkWorkloadMove, moveWorkload } from './workload-move.ts'
 
-/** What the record of its job keeps of a move, until the logs have it. */
+/** The parameters of a move, which its job's record keeps until the logs have the move. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
 
 export const MOVES = {
@@ -57,7 +57,7 @@ export const MOVES = {
     const timed = withCheapestWindow(context, params)
     const checked = yield* attempt(checkAndPermit(context, found, params))
 
-    // A repetition of this request, or another command, may have come first.
+    // A retry of this request, or another command, may have started a move during the checks.
     if (assigned && jobs.get(assigned.job)) return { job: assigned.job }
     const target = must(checked)
     const vm = agreement.site.state.vms[found.id] ?? found
@@ -75,7 +75,10 @@ export const MOVES = {
     return { job, ...(choice && { choice }), ...warnings }
   },
 
-  /** Checks come only from older peers, which pass them on for viewers as well as for operators. */
+  /**
+   * Forecasts a move, and refuses guest checks. Only peers of older releases send checks with this request, and they
+   * forward them for viewers as well as for operators.
+   */
   'vm.forecast'(context, call) {
     if (call.params.checks === undefined) return forecastMove(context, call)
     const why = 'checks of a dry run are for operators, and a peer with an older godwit does not say who asks'
@@ -83,11 +86,14 @@ export const MOVES = {
     refuse({ code: 'USAGE', why, next })
   },
 
-  /** A forecast that reaches into the guest, so viewers may not ask for it (roles.ts). */
+  /** Forecasts a move and runs its guest checks. That reaches into the guest, so viewers may not request it (roles.ts). */
   'vm.rehearse': forecastMove,
 } satisfies Handlers
 
-/** For a move that a restart has interrupted before its mark. The logs take its repeated entries as the same move. */
+/**
+ * Restarts a move that a restart of this peer interrupted before the VM was marked as moving. The logs treat the
+ * repeated entries as the same move.
+ */
 export function beginAgain(
   context: Context,
   m: string,
@@ -145,7 +151,7 @@ function* forecastTo(
   return { ...figures, ...window, ...(choice && { choice }), ...warningsOf(context, vm, params, to, known) }
 }
 
-/** For a guest that is paused anyway. */
+/** Sets a forecast's downtime to zero, for a guest that is paused anyway. */
 const withoutDowntime = ({ ranges, ...others }: MoveForecast): MoveForecast => ({
   ...others,
   downtimeSeconds: 0,
@@ -182,7 +188,7 @@ const knownOf = (
   keepsRest: to.keepsRest,
 })
 
-/** What does not prevent the move, and the operator should know before it. */
+/** Returns the warnings that do not prevent a move, but that the operator should see before it starts. */
 function warningsOf(
   context: Context,
   vm: SiteVm,
@@ -208,7 +214,7 @@ function warningsOf(
 
 function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>): Routine<Target> {
   const named = findTarget(context, params.to)
-  // A site that may not send the VM there learns that before any other obstacle.
+  // The permission is checked first, so that a site that may not send the VM there learns of no other obstacle.
   if (named.ok && lacksRole(context, 'vm move', 'operator', named.value.site))
     yield* permitMove(context, vm, named.value.site, params)
   const to = yield* check(context, vm, { ...params, opensSecrets: true })
@@ -216,10 +222,16 @@ function* checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>
   return to
 }
 
-/** Viewers may ask for a forecast, so that reads no user data. */
+/**
+ * The parameters of a preflight. Only a real move sets `opensSecrets`, because viewers may request a forecast, which
+ * must not read user data.
+ */
 type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 
-/** Runs on the VM's host. Returns the destination, once both ends have found nothing against the move. */
+/**
+ * Runs the preflight on the VM's host. Returns the destination once both the source and the destination have accepted
+ * the move.
+ */
 function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> {
   const { agreement } = context
   const named = findTarget(context, params.to)
@@ -257,7 +269,10 @@ function* check(context: Context, vm: SiteVm, params: Checked): Routine<Target> 
   return chosen
 }
 
-/** A check that fails before the move would only send the VM there and back. */
+/**
+ * Runs the checks of `--check` at the source, and refuses the move if one fails. Such a check would only send the VM
+ * there and back.
+ */
 function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>, to: Target): Routine {
   const { agreement, config, ports, vms } = context
   const { bridges, checks = [], ifCheckFails } = params
@@ -265,7 +280,7 @@ function* tryGuestChecks(context: Context, vm: SiteVm, params: Params<'vm.move'>
     refuse({ code: 'MOVE_REFUSED', vm: vm.name, why, ...(next && { next }) })
   if (!vms.runs(vm.id))
     refuseMove('it does not run, so there is nothing to check', `godwit vm start ${vm.name}`)
-  // An older destination would run it as a command.
+  // A destination of an older release would run an HTTP check as a shell command.
   if (checks.some((check) => serverOf(check)?.path)) refuseIf(agreement.mesh.lacks(PAIRS))
   if (to.checks !== true)
     refuseMove(
@@ -296,7 +311,10 @@ function whyNotNow(
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }
 
-/** Such a move would send all the rest and then fail. Only the VM's standby needs no chunk from this host, because it has the disks. */
+/**
+ * Refuses to move a VM with damaged disks, because the move would send everything else and then fail. A move to the
+ * VM's standby is allowed, because the standby has the disks and needs no chunk from this host.
+ */
 function whyDamaged({ retention }: Context, vm: SiteVm, to: PeerId | undefined): Failure | undefined {
   const { id, name } = vm
   const isToStandby = to !== undefined && to === standbyOf(vm)

@@ -1,4 +1,7 @@
-/** The planner's part in the plans of a site's log: the destinations of a drain, the last look at a step, and its reason. */
+/**
+ * Connects the placement planner to the plans in a site's log: chooses the destinations of a drain, rechecks a step
+ * before it starts, and reports the step's reason.
+ */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { Routine } from '../../base/routine.ts'
 import { planning } from '../../placement/planner/plan.ts'
@@ -15,7 +18,10 @@ import { informed, mapVms } from '../placement/informed.ts'
 import { hostsOfSite } from '../placement/load.ts'
 import type { Context } from './context.ts'
 
-/** One by one, small VMs would take the only room for a large one. A VM that gets no destination here is tried with `auto`. */
+/**
+ * Plans the destinations of all VMs of a drain together. If they were placed one by one, small VMs could take the only
+ * space for a large VM. A VM that gets no destination here is tried with `auto`.
+ */
 export function* withDestinations(context: Context, draft: PlanDraft): Routine<PlanDraft> {
   const { site } = context.agreement
   const isAuto = draft.drains !== undefined && draft.terms.includes('"to":"auto"')
@@ -54,7 +60,10 @@ export function* withDestinations(context: Context, draft: PlanDraft): Routine<P
   return yield* runSearch(placing(snapshot, costs))
 }
 
-/** Why a step of a rebalancing is not wanted any more. Its own job checks room and rules. */
+/**
+ * Returns why a step of a rebalancing is not wanted any more. Capacity and placement rules are not checked here,
+ * because the step's own job checks them.
+ */
 export function whyDropped(
   { agreement, config, ports }: Context,
   plan: Plan,
@@ -72,7 +81,8 @@ export function whyDropped(
   )
     return `${name} has got a VM meanwhile`
   const vm = state.vms[subject]
-  // VMs that stay together are not left apart.
+  // A VM that follows a member of its `together` group moves regardless of the policy, so that the group is not left
+  // split.
   const follows = vm && before && areOne(planned, before) && tiesOf(vm).some((tie) => tie.kind === 'together')
   if (plan.policy === undefined || follows) return undefined
   if (plan.policy !== state.policies?.at(-1)?.version) return 'the policy has changed'
@@ -87,7 +97,7 @@ export function reportStart({ agreement, ports }: Context, id: string, at: numbe
   const step = steps[at]
   if (step?.planned === undefined) return
   const { job, kind, name, planned, subject } = step
-  // A drain may have taken another destination.
+  // The text for a drain names no destination, because the drain may have chosen a host other than the planned one.
   const text =
     drains === undefined
       ? stepText(state, { kind, name, ...planned })
@@ -95,7 +105,7 @@ export function reportStart({ agreement, ports }: Context, id: string, at: numbe
   ports.events.record('balance-step', { subject, name, job, text })
 }
 
-/** For `job show`: a job that the planner has asked for has its reason. */
+/** Adds the planner's reason to a job that the planner has requested, for `job show`. */
 export function withReason({ agreement }: Context, job: JobView): JobView {
   const steps = Object.values(agreement.site.state.plans ?? {}).flatMap((plan) => plan.steps)
   const reason = steps.find((step) => step.job === job.id)?.planned?.why

@@ -4,14 +4,15 @@
  *   source host ─▶ leader of the destination's site: name, epoch, room, bridges, firmware, CPU ─▶ the host
  *               ─▶ that host: the same by what it has now, and the ports that it forwards
  *
- * Where a change waits for the guest's next start, the host is asked a second time, for the machine that runs. If it cannot make that
- * one, the guest has to be off.
+ * If a change of the spec is pending until the guest's next start, the host is asked a second time, about the running
+ * machine. If the host cannot provide that machine, the move must be cold.
  *
- * The site chooses by what hosts publish. If the operator has named no host, and the chosen one refuses the VM or cannot take its
- * running guest, the site's other hosts are asked in turn.
+ * The site chooses by what hosts publish. If the operator has named no host, and the chosen host refuses the VM or
+ * cannot take its running guest, the site's other hosts are asked in turn.
  *
- * A peer of an earlier version does not know the questions. The move then finds out when it reserves room. Such a peer
- * would take a VM with a key that it does not know, and never start it, so that move is refused here.
+ * A peer of an earlier version does not know these requests. The move then finds any obstacle only when it reserves
+ * capacity. Such a peer would accept a VM with a spec key that it does not know, and never start it, so that move is
+ * refused here.
  */
 import { featureName } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
@@ -33,25 +34,29 @@ import { withDiskSize } from '../../state/quotas.ts'
 import { whyNotTakenAlong } from '../../state/volumes.ts'
 import type { Context } from './context.ts'
 
-/** With the host's answer, once there is one. */
+/** The destination of a move, with the host's preflight answer once it has arrived. */
 export type Target = Partial<Answer<'move.check-host'>> & {
   readonly site: string
   readonly host: PeerId | undefined
-  /** Of `--to auto` across sites. */
+  /** The offers and refusals from which `--to auto` has chosen a site. */
   readonly choice?: ChoiceView
 }
 
-/** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. `along`: as for `followersOf`. */
+/**
+ * A VM that is about to move. `running` is the spec of the machine that a live move transfers, if it differs from
+ * `spec`. `along` lists the other VMs of a dry run, as in `followersOf`.
+ */
 type Moving = SiteVm & {
   readonly running: string | undefined
   readonly along?: readonly string[] | undefined
 }
 
-/** Each takes two round trips, and an operator waits. */
+/** The most other hosts that are tried. Each takes two round trips, and an operator waits. */
 const HOSTS_TRIED_MAX = 8
 
 /**
- * Returns the target with the host that was chosen. It has none if the site chooses one when room is reserved.
+ * Returns the target with the host that was chosen. The host is `undefined` if the site chooses it only when capacity
+ * is reserved.
  *
  * @param isLiveWanted Whether the guest is to keep its memory.
  */
@@ -96,7 +101,7 @@ function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice>
   const placed = yield* attempt(ask(context, peer, 'move.check', { ...question, ...group }))
   if (isUnknown(placed)) return { outcome: unasked(context, vm, to, peer) }
   const { host } = must(placed)
-  // The move itself asks a host that this one is not connected to.
+  // A host that is not connected is not asked here. The move itself checks it later.
   if (host !== config.identity.peer && !there.includes(host))
     return { chosen: host, outcome: ok({ ...to, host }) }
   return { chosen: host, outcome: yield* attempt(checkAtHost(context, vm, { ...to, host })) }

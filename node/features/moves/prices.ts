@@ -1,4 +1,7 @@
-/** Start windows by a site's prices. The site itself works them out, because its table is in its own time zone. */
+/**
+ * Finds the cheapest hours in a site's price table. The site itself computes them, because its table is in its own time
+ * zone.
+ */
 import { refuse } from '../../../protocols/outcome.ts'
 import { printWindow } from './host/cutover-window.ts'
 import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
@@ -28,7 +31,10 @@ export const PRICES = {
   },
 } satisfies Handlers
 
-/** At the VM's host. @throws GodwitError USAGE */
+/**
+ * Turns the option `cheapestHours` into a cutover window. Runs at the VM's host.
+ * @throws GodwitError USAGE
+ */
 export function withCheapestWindow<P extends Params<'vm.forecast'>>(context: Context, params: P): P {
   if (params.cheapestHours === undefined) return params
   const hours = comingHours(

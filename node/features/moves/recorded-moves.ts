@@ -1,6 +1,6 @@
 /**
- * The job of a move as the logs have it, for when its source does not answer, or was down when the move ended. The logs keep the
- * newest move of each VM, and none of its figures.
+ * Reconstructs the job of a move from the logs, for when the move's source does not answer, or was down when the move
+ * ended. The logs keep the newest move of each VM, and none of its figures.
  *
  *     undecided: interrupted ──taken──▶ starting ──the destination reports the guest──▶ done, or failed
  *                     └──────▶ cancelled
@@ -27,22 +27,23 @@ type Recorded = {
   readonly name: string
   readonly state: 'intended' | 'taken' | 'cancelled'
   readonly why: string
-  /** Empty where the log has forgotten it. */
+  /** The source host. It is empty if the log does not record it any more. */
   readonly source: PeerId
   readonly host: PeerId
 }
 
 export const RECORDED_MOVES = {
-  /** For a peer of another site, which does not have this site's log. */
+  /** Answers a peer of another site, which does not have this site's log. */
   *'job.recorded'(context, { params }) {
     return { job: yield* showRecordedMove(context, params.name) }
   },
 } satisfies Handlers
 
-/** `typed`: the id of the job, or the VM. */
+/** @param typed The id of the job, or the name or id of the VM. */
 export function* showRecordedMove(context: Context, typed: string): Routine<JobView | undefined> {
   const vm = findVm(context, typed)
-  // Stable: for a move between sites the record of the mesh's log, which decides it, comes first.
+  // The sort is stable, so for a move between sites the record from the mesh's log, which decides the move, comes
+  // first.
   const [move] = recordedMoves(context)
     .filter((each) => namesJob(typed, each.m) || (vm.ok && each.vm === vm.value.id))
     .toSorted((a, b) => compare(b.m, a.m))
@@ -72,7 +73,10 @@ function recordedMoves({ agreement: { mesh, site } }: Context): Recorded[] {
   return [...Object.values(mesh.state.moves), ...inSite]
 }
 
-/** The VM is the destination's. As with a source that reports, the move is done once the guest is there. */
+/**
+ * Builds the job of a move whose destination has taken the VM. As in the source's own job, the move is done only once
+ * the guest has arrived.
+ */
 function taken(context: Context, move: Recorded, job: JobView, vm: VmView | undefined): JobView {
   const mesh = context.agreement.mesh.state
   const to = fullName(mesh, move.host) ?? move.host

@@ -1,8 +1,9 @@
 /**
- * Whether this host could start a VM of another host: as the destination of a move, as its standby, or after the loss of that host.
+ * Checks whether this host could start a VM of another host: as the destination of a move, as its standby, or after the
+ * loss of that host.
  *
- * The answer comes from `Drivers.checkStart`, which every real start asks too. A forecast adds what a start learns only by trying, such as
- * a port that is taken or a feature that the CPU lacks.
+ * The answer comes from `Drivers.checkStart`, which every real start asks too. A forecast adds what a start learns only
+ * by trying, such as a port that is taken or a feature that the CPU lacks.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -21,7 +22,10 @@ import type { Context } from './context.ts'
 
 type Candidate = { readonly id: VmId; readonly spec: string }
 
-/** @param isListening The VM's own guest has its ports on this machine, and frees them before the start. */
+/**
+ * @param isListening Whether the VM's own guest already listens on its ports on this host. It frees them before the
+ * start, so they are no conflict.
+ */
 export function* whyNoStartHere(
   context: Context,
   vm: Candidate,

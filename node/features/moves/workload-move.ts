@@ -1,6 +1,7 @@
 /**
- * `vm move` of the workload of a driver program. The other system moves it, and then the site's log names the new host. If that entry is
- * lost, the workload is absent on its host, which says so; the same command then only makes the entry.
+ * Handles `vm move` for a workload that a driver program runs. The external system moves the workload, and the site's
+ * log then records the new host. If that entry is lost, the old host reports the workload as absent, and repeating the
+ * command only commits the entry.
  */
 import { STACKS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'

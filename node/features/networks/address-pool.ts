@@ -1,4 +1,7 @@
-/** At the site's leader: keeps a spare block of each network in the site's pool, and an address on each card (node/state/networks.ts). */
+/**
+ * Keeps a spare address block of each network in the site's pool, and an address on each NIC (node/state/networks.ts).
+ * Runs at the site's leader.
+ */
 import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { NETWORKS_MAX } from '../../../protocols/limits.ts'
@@ -24,12 +27,15 @@ import { completeAddresses, unaddressed, whyNoAddresses } from './addresses.ts'
 import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context } from './context.ts'
 
-/** After a failure. The mesh's log may be out of reach for hours. */
+/** The pause after a failure. It is long, because the mesh's log may be unreachable for hours. */
 const RETRY_MS = 5_000
-/** Entries come in batches, and this peer's copy of the mesh's log gets one a little after its answer. */
+/**
+ * The delay before a pass. Log entries arrive in batches, and the local copy of the mesh's log gets an entry slightly
+ * after its proposal is answered.
+ */
 const SETTLE_MS = 100
 
-/** How far the logs were applied before the last pass that has succeeded. */
+/** The applied positions of both logs before the last successful pass. */
 const lastPass = memory(() => ({ position: '' }))
 
 const positionOf = ({ agreement: { mesh, site } }: Context): string =>
@@ -50,7 +56,10 @@ export const ADDRESS_POOL: Loop<Context> = {
   },
 }
 
-/** What needs the mesh's group comes last, so that it holds up nothing at a site that is cut off. */
+/**
+ * Performs the next maintenance step of the address pool. Steps that need the mesh's group come last, so that they
+ * block nothing at a site that is cut off.
+ */
 function* doNextChore(context: Context): Routine<unknown> {
   const { agreement, config, ports } = context
   const mesh = agreement.mesh.state

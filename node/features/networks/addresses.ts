@@ -1,4 +1,7 @@
-/** Issues addresses from the pool of this peer's site (node/state/networks.ts). It needs no other site while the pool has some. */
+/**
+ * Issues addresses from the pool of this peer's site (node/state/networks.ts). It needs no other site while the pool
+ * has free addresses.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import { NETWORKS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -19,9 +22,15 @@ import type { Context } from './context.ts'
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
 
-/** For a network that was just created, or a block that is on its way. A follower waits 2 s for the whole request. */
+/**
+ * The time to wait for a network that was just created, or for an address block that is being granted. A follower waits
+ * only 2 s for the whole request.
+ */
 const ARRIVAL_MS = 1_000
-/** After these no log has the VM. After any other failure its addresses stay taken. */
+/**
+ * The failures that prove that no log has the VM, so that its addresses can be released. After any other failure they
+ * stay allocated.
+ */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NAME_TAKEN',
   'NO_HOST',
@@ -45,7 +54,8 @@ export function issueAddress(context: Context, network: string, holder: string):
       yield* proposeSite(context, { ...issue, holder })
       return issue.held
     } finally {
-      // The choice that follows at once must skip the address too: this peer may not have applied the entry that has taken it.
+      // The address is excluded until the next turn of the event loop, so that an immediate retry skips it too. This
+      // peer may not have applied the entry that has taken the address.
       context.ports.clock.after(0, () => proposed.delete(issue.held.address))
     }
   })
@@ -56,7 +66,10 @@ export function* releaseAddresses(context: Context, addresses: IssuedAddress[]):
   if (addresses.length > 0) yield* attempt(proposeSite(context, { kind: 'addresses-release', addresses }))
 }
 
-/** Runs `commit` with the VM's addresses once each NIC has one; with undefined if it needs no new one. */
+/**
+ * Issues an address for each NIC that lacks one, and runs `commit` with all the VM's addresses. `commit` gets
+ * `undefined` if no new address was needed.
+ */
 export function* withAddresses(
   context: Context,
   vm: Vm,
@@ -72,7 +85,8 @@ export function* withAddresses(
     if (issued.length < names.length) yield* releaseAddresses(context, issued)
   }
   const used = networksIn(vm)
-  // The address of a removed NIC stays: the guest may still have the NIC, and gets the same address with a new one.
+  // The address of a removed NIC is kept. The running guest may still have the NIC, and a new NIC on that network gets
+  // the same address.
   const kept = (vm.addresses ?? [])
     .filter(({ name }) => !names.includes(name))
     .sort((a, b) => Number(used.includes(a.name)) - Number(used.includes(b.name)))
@@ -81,13 +95,16 @@ export function* withAddresses(
   return must(outcome)
 }
 
-/** For a VM of the site's log, whose `spec` may be its next one. */
+/**
+ * Issues and commits the missing addresses of a VM that is in the site's log. `vm.spec` may be a spec that is not
+ * committed yet.
+ */
 export const completeAddresses = (context: Context, vm: Vm): Routine<unknown> =>
   withAddresses(context, vm, function* (addresses) {
     if (addresses !== undefined) yield* proposeSite(context, { kind: 'vm-addresses', vm: vm.id, addresses })
   })
 
-/** For a dry run. */
+/** Returns why the VM's NICs could not get addresses, without issuing any. */
 export function whyNoAddresses(context: Context, vm: Vm): Failure | undefined {
   const { mesh, site } = context.agreement
   return unaddressed(mesh.state, site.state, vm)
@@ -98,7 +115,10 @@ export function whyNoAddresses(context: Context, vm: Vm): Failure | undefined {
 export const networksIn = (vm: { readonly spec: string }): string[] =>
   specOf(vm).nics.flatMap(({ network }) => network ?? [])
 
-/** The networks on which the VM has a card, but no address, or one that was released: a restored log can bring back a deleted VM. */
+/**
+ * Returns the networks on which the VM has a NIC without a valid address. An address is invalid if it was released,
+ * which happens when a restored log brings back a deleted VM.
+ */
 export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] =>
   networksIn(vm).filter((name) => {
     const [held, network] = [vm.addresses?.find((each) => each.name === name), networkNamed(mesh, name)]

@@ -1,4 +1,7 @@
-/** Commits a change of a network's rules or ways in, and waits until the hosts that use the network have applied it. */
+/**
+ * Commits a change of a network's firewall rules or ingress, and waits until the hosts that use the network have
+ * applied it.
+ */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -17,15 +20,21 @@ import type { Context, Handlers } from './context.ts'
 export type Change = {
   readonly network: MeshNetwork
   readonly command: MeshCommand
-  /** For the answer and the journal. */
+  /** The description of the change, for the answer and the journal. */
   readonly text: string
   readonly dryRun: boolean
   readonly notes?: string[]
 }
 
-/** A host may have to make its router first, or a tunnel. Most need a dial. */
+/**
+ * The parallelism and the timeout for asking hosts. A host may first have to create its router or a tunnel, and most
+ * hosts must be dialled.
+ */
 const ASKED = { atOnce: 32, timeoutMs: 25_000 }
-/** The mesh's group may elect another leader just after a commit. */
+/**
+ * The timeout and the retry interval for catching up, because the mesh's group may elect a new leader just after a
+ * commit.
+ */
 const ELECTION = { withinMs: 12_000, lookMs: 500 }
 
 export const NETWORK_CHANGES = {
@@ -51,13 +60,13 @@ function* catchUpAfterCommit(context: Context): Routine {
   }
 }
 
-/** The network as the mesh's leader has it. */
+/** Finds a network after trying to catch up with the mesh's leader. */
 export function* currentNetwork(context: Context, typed: string): Routine<MeshNetwork> {
   yield* tryToCatchUp(context, 'mesh')
   return findNetwork(context, typed)
 }
 
-/** Ends once this host's router of that network matches its plan. */
+/** Waits until this host's router for the network matches its plan. */
 export function* untilRouted({ agreement, ports, routing }: Context, id: string): Routine {
   const applied = yield* attempt(waitFor((done) => routing.whenApplied(done)))
   const faults = ports.routers.faults().filter(({ isFirewall }) => !isFirewall)
@@ -66,7 +75,10 @@ export function* untilRouted({ agreement, ports, routing }: Context, id: string)
   if (!isOfOthers) must(applied)
 }
 
-/** The network as it would be after the command. @throws GodwitError its refusal */
+/**
+ * Returns the network as it would be after the command, without committing anything.
+ * @throws GodwitError The failure with which the log would refuse the command.
+ */
 export function rehearse(
   { agreement: { mesh } }: Context,
   network: MeshNetwork,

@@ -1,4 +1,4 @@
-/** `network check`: finds both ends of a connection, and has their hosts probe it (probes.ts). */
+/** Handles `network check`: finds both ends of a connection, and has their hosts probe it (probes.ts). */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
 import { failed, ok, type Outcome, refuse } from '../../../protocols/outcome.ts'
@@ -19,7 +19,7 @@ import type { Context, Handlers } from './context.ts'
 type Asked = Params<'network.check'>
 type Source = End & { readonly network: MeshNetwork; readonly site?: string }
 
-/** Of a service. All are probed at once, with a process each. */
+/** The most VMs of a service that are probed. All are probed at once, with a process each. */
 const TARGETS_MAX = 8
 
 export const NETWORK_CHECK = {
@@ -50,7 +50,7 @@ function* check(context: Context, source: Source, target: End, asked: Asked): Ro
   return diagnose({ network, source, target, protocol, port, atSource, atTarget, nameOf })
 }
 
-/** On the first network that has both. */
+/** Finds the source and the targets of a check, on the first network that has both. */
 function findEnds(
   context: Context,
   networks: MeshNetwork[],
@@ -65,7 +65,7 @@ function findEnds(
   return tries.find((each) => each.ok) ?? tries[0] ?? failed({ code: 'NOT_FOUND', what: 'vm', name: from })
 }
 
-/** A VM's card on each network, or a laptop. */
+/** Resolves a name to a VM's NIC on each network, or else to a laptop. */
 function findSources(
   { config, routing }: Context,
   networks: MeshNetwork[],
@@ -84,7 +84,10 @@ function findSources(
   return laptops.length > 0 ? ok(laptops) : vm
 }
 
-/** Of a service, those that DNS gives the source. */
+/**
+ * Resolves an address or a name to the targets to probe. For a service, these are the VMs that DNS would return to the
+ * source.
+ */
 function findTargets(context: Context, { network, site }: Source, typed: string): Outcome<End[]> {
   const cards = context.routing.cardsOf(network.id)
   if (IPV4.test(typed))
@@ -98,7 +101,7 @@ function findTargets(context: Context, { network, site }: Source, typed: string)
   return ok((near.length > 0 ? near : found).map(endOf))
 }
 
-/** If both ends exist, but not on one network. */
+/** Returns the result of a check whose two ends exist but share no network, and otherwise `undefined`. */
 function apart(context: Context, networks: MeshNetwork[], asked: Asked): NetworkCheck | undefined {
   const places = [asked.from, asked.to].map((typed) => {
     const has = (each: MeshNetwork): boolean =>

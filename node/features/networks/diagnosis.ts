@@ -1,4 +1,7 @@
-/** Makes the answer of `network check` from what the probes have found: the hops in the order of a packet, up to the first that drops it. */
+/**
+ * Builds the answer of `network check` from the results of the probes. It lists the hops in the order in which a packet
+ * passes them, up to the first hop that drops the packet.
+ */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
@@ -7,7 +10,7 @@ import { printRule } from '../../drivers/network/rule-text.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Drop, NetworkCheck } from '../../rpc/operations/network-access.ts'
 
-/** A VM, or without `running` a laptop. */
+/** One end of a connection: a VM, or a laptop if `running` is absent. */
 export type End = {
   readonly name: string
   readonly address: string
@@ -81,7 +84,7 @@ function* hopsOf(findings: Findings): Generator<Hop, void, void> {
   const { guest, mtu = 0, next, path, rttMs = 0, via } = atSource.value
   if (guest?.state === 'open') yield ['ok', source.name, `${source.address} on ${here}`]
   else yield ['warning', source.name, `${source.address} on ${here} answers no ping: it may lack its address`]
-  // A tunnel to a host that is lost is down too, but is not the cause.
+  // An unreachable host is reported before the tunnel. The tunnel to such a host is down too, but is not the cause.
   if (!atTarget.ok) return yield hostHop(there, atTarget.failure)
   if (path === undefined) return yield ['router', `host ${here}`, `has no route to ${target.address}`]
   const tunnel = `${here} to ${nameOf(next ?? target.host)}`

@@ -1,4 +1,4 @@
-/** Which host can be a way in, at which address, and with which ports. */
+/** Chooses the ingress host of a network, the address at which clients reach it, and its free ports. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { IPV4, overlaps } from '../../../protocols/ipv4.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -12,7 +12,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { currentNetwork, reaches } from './changes.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** WireGuard's usual one. Each network takes the next that is free. */
+/** WireGuard's default port. Each network takes the next free port from here on. */
 const LAPTOP_PORT = 51_820
 const DIRECT_ADDRESS = /^\/(?:ip|dns)[46]?\/([\w.:-]+)\/tcp\/\d+(?:\/p2p\/\w+)?$/
 
@@ -24,7 +24,7 @@ export const ENTRY_HOSTS = {
     const interfaces = ports.host.addresses() ?? {}
     const [lan] = overlapsOf(subnet, interfaces)
     if (lan !== undefined) refuse({ code: 'SUBNET_IN_USE', subnet, host, ...lan })
-    // A stopped VM takes its forwards again when it starts.
+    // The forwarded ports of stopped VMs count as used, because those VMs need them when they start.
     const forwards = vms.grants().flatMap((vm) => specOf(vm).nics.flatMap((nic) => nic.forwards ?? []))
     const used = [
       ...ports.host.listeners(),
@@ -50,14 +50,20 @@ export const ENTRY_HOSTS = {
   },
 } satisfies Handlers
 
-/** Without a name, this host. @throws GodwitError NOT_FOUND; HOST_ASLEEP, upon which the command wakes it */
+/**
+ * Resolves the name of an ingress host, which defaults to this host.
+ * @throws GodwitError NOT_FOUND, or HOST_ASLEEP, upon which the command wakes the host.
+ */
 export const entryHost = (
   context: Context,
   network: MeshNetwork,
   typed = context.config.identity.peer,
 ): PeerId => findAwakePeer(context, typed, `network ${network.name}`).id
 
-/** A host with a public address if there is one; among equals one that has laptops already, then this one. */
+/**
+ * Chooses the host to which laptops connect. It prefers a host with a public address, then a host that already serves
+ * laptops, and then this host.
+ */
 export function hostForLaptops(context: Context, network: MeshNetwork): PeerId {
   const self = context.config.identity.peer
   const score = (peer: PeerId): number =>
@@ -69,13 +75,13 @@ export function hostForLaptops(context: Context, network: MeshNetwork): PeerId {
     .reduce((best, { id }) => (score(id) > score(best) ? id : best), self)
 }
 
-/** Of the addresses at which other peers dial the host. */
+/** Returns the address at which clients reach a host, chosen from the addresses at which other peers dial it. */
 export function endpointOf({ agreement }: Context, peer: PeerId): { hostAddress: string; isPublic: boolean } {
   const { addresses = [], name = '' } = agreement.mesh.state.peers[peer] ?? {}
   const direct = addresses
     .flatMap((each) => DIRECT_ADDRESS.exec(each)?.[1] ?? [])
     .filter((each) => !isLocal(each))
-    // Many laptops have no IPv6.
+    // IPv4 comes first, because many laptops have no IPv6.
     .sort((a, b) => Number(a.includes(':')) - Number(b.includes(':')))
   const open = direct.find((each) => !isPrivate(each))
   return { hostAddress: open ?? direct[0] ?? name, isPublic: open !== undefined }

@@ -1,6 +1,7 @@
 /**
- * Private networks whose VMs keep their addresses at any site. Start with networks.ts; addresses.ts issues the addresses, rules.ts edits
- * the firewall, and ways.ts opens ingress. On each host, routing/ plans the routers and tunnels/ connects them.
+ * Provides private networks whose VMs keep their addresses at any site. Start with networks.ts; addresses.ts issues the
+ * addresses, rules.ts edits the firewall, and ways.ts opens ingress. On each host, routing/ plans the routers and
+ * tunnels/ connects them.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { ADDRESS_POOL } from './address-pool.ts'

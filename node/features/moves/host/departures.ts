@@ -1,13 +1,14 @@
 /**
- * VMs that another host has taken from this one. Grant, promise and disks stay here until that host confirms that it has the VM: the log
- * with the take may give way to a recovered one that lacks it, before the new host has seen it.
+ * Tracks the VMs that another host has taken from this host in a move. Grant, promise and disks stay here until that
+ * host confirms that it has the VM: a recovery may replace the log with one that lacks the `take` entry, before the new
+ * host has seen that entry.
  *
  *   promised ──committed take──▶ taken ──the new host confirms──▶ the disks are set aside, and the grant ends
  *      ▲                           │
  *      └── presented to the site ──┴ the log gives way to one without the take
  *
- * Invariant: at any time the grant of a VM is on disk somewhere, here or at its new host. The promise, which only the committed cancel
- * of the move voids, prevents a start here meanwhile.
+ * Invariant: at any time the grant of a VM is on disk somewhere, here or at its new host. The promise, which only the
+ * committed cancel of the move voids, prevents a start here meanwhile.
  */
 import { compareHomes } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -22,7 +23,10 @@ import { deletedUnder } from '../../../state/site.ts'
 import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 
-/** The move itself asks each second for its first minute. After that the new host has been out of reach for long. */
+/**
+ * The interval at which the new host is asked to confirm. The move itself asks every second during its first minute, so
+ * this interval matters only for a host that has long been unreachable.
+ */
 const ASK_MS = 10_000
 
 type Departure = {
@@ -32,7 +36,10 @@ type Departure = {
   readonly to: NonNullable<HolderPromise['to']>
 }
 
-/** It is always due, because no change announces that a grant or promise is written. */
+/**
+ * The loop that presents to the site the local VMs that no log lists. It is always due, because no notification
+ * announces a new grant or promise.
+ */
 export const UNKNOWN_VMS: Loop<{ moves: { departures: Departures } }> = {
   name: 'unknown-vms',
   on: 'every-peer',
@@ -43,7 +50,7 @@ export const UNKNOWN_VMS: Loop<{ moves: { departures: Departures } }> = {
 
 export class Departures {
   readonly #deps: Dependencies
-  /** Moves whose new host has confirmed that it has the VM. */
+  /** The ids of the moves whose new host has confirmed that it has the VM. */
   readonly #confirmed = new Set<string>()
   #askedMs = 0
 
@@ -51,14 +58,14 @@ export class Departures {
     this.#deps = deps
   }
 
-  /** Whether a VM that was taken stays here until its new host confirms that it has it. */
+  /** Returns whether a VM that was taken must stay on this host, because its new host has not confirmed the move yet. */
   isUnconfirmed(vm: VmId): boolean {
     const departure = this.#departureOf(vm)
     return departure !== undefined && !this.#confirmed.has(departure.m) && this.#isNewest(departure)
   }
 
   receive(from: PeerId, message: Message): void {
-    // A host whose guest fails to start was granted the VM first.
+    // A start failure confirms the move too, because a host stores the VM's grant before it starts the guest.
     const isFailing = message.kind === 'progress' && message.startFailure !== undefined
     if ((message.kind !== 'running' && !isFailing) || this.#confirmed.has(message.m)) return
     const { vms } = this.#deps
@@ -78,7 +85,10 @@ export class Departures {
     for (const each of departures) if (this.isUnconfirmed(each.grant.vm)) this.#ask(each)
   }
 
-  /** A promise of the first release does not name the destination, so its VM leaves at once. */
+  /**
+   * Returns the grant, promise and destination of a VM that is promised to a move. A promise written by the first
+   * release names no destination, so its VM leaves without a confirmation.
+   */
   #departureOf(vm: VmId): Departure | undefined {
     const { vms } = this.#deps
     const [grant, promise, m] = [vms.grantOf(vm), vms.promiseOf(vm), vms.promisedTo(vm)]
@@ -86,7 +96,10 @@ export class Departures {
     return { grant, promise, m, to: promise.to }
   }
 
-  /** Whether the take is the last that the logs have of the VM. A later move or a deletion shows that the new host had it. */
+  /**
+   * Returns whether this move's `take` is the VM's latest event in the logs. A later move or a deletion proves that the
+   * new host had the VM.
+   */
   #isNewest({ grant: { vm }, m, to }: Departure): boolean {
     const { agreement, site } = this.#deps
     const move = agreement.mesh.state.moves[vm]
@@ -95,7 +108,7 @@ export class Departures {
     return record?.ended?.m === m && record.ended.how === 'taken' && record.move === undefined
   }
 
-  /** The new host answers an offer of what it has taken with `running`. */
+  /** Asks for a confirmation by repeating the offer. A host that has already taken the VM answers with `running`. */
   #ask({ grant, promise, m, to }: Departure): void {
     const { site, transport, vms } = this.#deps
     const { vm, epoch } = grant
@@ -104,13 +117,14 @@ export class Departures {
     const { rest } = vms.moving.noteOf(vm, m) ?? {}
     const terms = { m, vm, scope, from: site, epoch, images, generation } as const
     const offer = { ...recordOf(grant), ...terms, ...(rest && { rest }) }
-    // A host that does not know of the take yet must not make disks from the images: they lack what came with the guest's memory.
+    // A live move repeats its `hand-over`. After an `offer`, a host that has not seen the take would make disks from
+    // the images, which lack the writes that came with the guest's memory.
     const message: Message =
       attempt === undefined ? { kind: 'offer', ...offer } : { kind: 'hand-over', attempt, ...offer }
     transport.send(to.host, PROTOCOL, moveMessage.encode(message))
   }
 
-  /** Whether no log has a VM of this host any more, neither here nor at another home. */
+  /** Returns whether a VM of this host is missing from all logs, both at this site and at any other home. */
   #isUnknown({ vm, epoch }: Grant): boolean {
     const { agreement, whyUnconfirmed, vms } = this.#deps
     const { appliedIndex, state } = agreement.site
@@ -122,7 +136,10 @@ export class Departures {
     return !isTaken && compareHomes(home.epoch, epoch) <= 0 && whyUnconfirmed(vm) === undefined
   }
 
-  /** A promised VM that is presented stays off until its move is cancelled in the logs. */
+  /**
+   * Presents to the site one local VM that no log lists. If the VM is promised to a move, it stays off until the logs
+   * have cancelled that move.
+   */
   *presentUnknown(): Routine {
     const { agreement, events, self, vms, whyCatchingUp } = this.#deps
     const findUnknown = (): Grant | undefined => vms.grants().find((each) => this.#isUnknown(each))

@@ -1,5 +1,5 @@
 /**
- * Changes of a VM's home, carried from the mesh's log, which decides them, into the logs of the two sites:
+ * Carries changes of a VM's home from the mesh's log, which decides them, into the logs of the two sites:
  *
  *   old home    its record is marked ──the mesh names another home──▶ later commands go into the mesh's log ──▶ `vm-left`
  *   new home    the mesh names this host, which runs the VM by that alone ──▶ `vm-adopt` ──▶ applies those commands
@@ -7,7 +7,7 @@
  *   recovered   `site recover` is a move that was taken without an offer
  *   deleted     the mesh's log forgets the move, and keeps the home as a tombstone
  *
- * Each command is proposed until the log that it is for has it.
+ * Each command is proposed again until its target log contains it.
  */
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
 import { mayAdopt } from './invited.ts'
@@ -29,14 +29,18 @@ import { proposeMesh, proposeSite } from '../../../toolkit/logs.ts'
 import type { MeshCommand } from '../../../state/mesh-machine.ts'
 import type { Context } from '../../../toolkit/context.ts'
 
-/** At the new home. A later command for the VM takes precedence over a forwarded one. */
+/**
+ * The loop that applies, at a VM's new home, a start or stop that the old home has forwarded. A later command for the
+ * VM takes precedence over the forwarded command.
+ */
 export const FORWARDED_COMMANDS = proposing(
   'forwarded-commands',
   proposeSite,
   ({ agreement, border, config }) =>
     Object.values(agreement.mesh.state.moves).flatMap(({ m, vm, wish }): SiteCommand[] => {
       const record = agreement.site.state.vms[vm]
-      // Any peer can write a wish, and none is signed.
+      // A site with signers ignores forwarded commands (`wish`), because any peer can write them and they are not
+      // signed.
       if (wish === undefined || record === undefined || border.isClosed) return []
       if (homeOf(agreement.mesh.state, vm).site !== config.identity.site) return []
       if (record.settled === m || record.move !== undefined || record.deleting) return []
@@ -45,7 +49,7 @@ export const FORWARDED_COMMANDS = proposing(
     }),
 )
 
-/** The mesh's log need not keep the move of a VM that was deleted here. */
+/** The loop that lets the mesh's log forget the move of a VM that was deleted at this site. */
 export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreement }) =>
   (agreement.site.state.tombstones ?? []).flatMap(({ vm, epoch }): MeshCommand[] => {
     const move = agreement.mesh.state.moves[vm]
@@ -54,8 +58,9 @@ export const DELETED_MOVES = proposing('deleted-moves', proposeMesh, ({ agreemen
 )
 
 /**
- * The new host of a VM adds it to its site's log. If that host is removed first, the VM is in no site's log, and no command finds it. So the
- * site's leader adds it instead. Then it can be failed over or deleted like the other VMs of the removed host.
+ * The loop that records an arrived VM whose new host was removed. Normally the new host adds the VM to its site's log.
+ * If the host is removed first, the VM is in no site's log and no command finds it. So the site's leader adds the VM,
+ * which can then be failed over or deleted like the other VMs of the removed host.
  */
 export const UNRECORDED_ARRIVALS = proposing('unrecorded-arrivals', proposeSite, (context) => {
   const { agreement, border, config } = context
@@ -71,7 +76,7 @@ export const UNRECORDED_ARRIVALS = proposing('unrecorded-arrivals', proposeSite,
   })
 })
 
-/** A loop in which the site's leader proposes commands until none is missing. */
+/** Builds a loop in which the site's leader proposes the commands that `missing` returns, until none is left. */
 function proposing<C>(
   name: string,
   propose: (context: Context, command: C) => Routine<unknown>,
@@ -88,11 +93,14 @@ function proposing<C>(
   }
 }
 
-/** It follows the tick of the moves and is no loop: a guest that has arrived must start before this peer is ready. */
+/**
+ * Records the arrivals and departures of VMs in the site's log. The tick of the moves drives it instead of a `Loop`,
+ * because a guest that has arrived must start before this peer is ready.
+ */
 export class Homes {
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
-  /** Moves whose VM was deleted at its new home, so that a command for it cannot be forwarded. */
+  /** The ids of the moves whose VM was deleted at its new home, so that a command for the VM cannot be forwarded. */
   readonly #undeliverable = new Set<string>()
 
   constructor(deps: Dependencies) {
@@ -104,7 +112,10 @@ export class Homes {
     this.#adoptReturned()
   }
 
-  /** Whether a VM has left this site, as the mesh's log says. If so, the site's log is told. */
+  /**
+   * Returns whether the mesh's log says that a VM has left this site. If so, it also proposes `vm-left` to the site's
+   * log.
+   */
   recordDeparture(vm: SiteVm): boolean {
     const { agreement, self, site } = this.#deps
     const { id, epoch, host, move } = vm
@@ -114,11 +125,13 @@ export class Homes {
     if (this.#forwardCommand(vm) || (host !== self && agreement.site.role !== 'leader')) return true
     const isSupported = agreement.site.level >= MOVES_ACROSS_RECOVERIES
     if (move === undefined && !isSupported) return false
-    // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
+    // The mesh forgets the move of a VM that was deleted at its new home. Any move id will do then, because the entry
+    // carries `home`.
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
-    // A move takes every volume along. A recovery takes those of its point, and none is known to have gone once the mesh has forgotten it,
-    // or has a cancelled move in its place.
+    // `spec` tells which volumes have left. A move takes every volume along, and a recovery takes the volumes of its
+    // recovery point. No volume is known to have left once the mesh has forgotten the recovery, or has a cancelled move
+    // in its place.
     const isMoved = move !== undefined && home.unsafe !== true
     const spec = isMoved
       ? undefined
@@ -130,12 +143,14 @@ export class Homes {
   }
 
   /**
-   * A start or stop that was accepted here while the move was being cancelled, though the destination had taken the VM. It goes into the
-   * mesh's log before this site's log forgets the VM. @returns Whether it still has to.
+   * Forwards a start or stop that this site accepted while the move was being cancelled, although the destination had
+   * taken the VM. The command must reach the mesh's log before this site's log forgets the VM.
+   * @returns Whether the command has yet to be committed.
    */
   #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
     const { agreement, events } = this.#deps
-    // With equal times the order is unknown, and a command that is forwarded needlessly changes nothing.
+    // A command with the same time as the move's start is forwarded. Their order is unknown, and forwarding a command
+    // needlessly changes nothing.
     if (move?.markedMs === undefined || atMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
@@ -152,7 +167,10 @@ export class Homes {
     return true
   }
 
-  /** VMs for which the mesh's log names this host: it runs them by that record, also while its site has no leader. */
+  /**
+   * Adopts the VMs that the mesh's log assigns to this host. The host runs them on that record alone, even while its
+   * site has no leader.
+   */
   adoptNamed(): void {
     const { agreement, self, site, vms } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
@@ -161,7 +179,7 @@ export class Homes {
       const epoch = takenEpoch(move)
       const origin = move.recovered && { origin: move.recovered.origin }
       const record = agreement.site.state.vms[vm]
-      // The site's log has the VM already, or this host has given it up since.
+      // Nothing is left to do if the site's log already has the VM, or if this host has given the VM up since.
       if (vms.hasGivenUp(vm, epoch) || (record !== undefined && compareEpochs(record.epoch, epoch) >= 0))
         continue
       if (compareEpochs(agreement.mesh.state.homes[vm]?.epoch ?? epoch, epoch) !== 0) continue
@@ -173,7 +191,10 @@ export class Homes {
     }
   }
 
-  /** VMs that a forced cancel gave back to this site after its log had let them go. Without a record no command reaches them. */
+  /**
+   * Adopts the VMs that a forced cancel gave back to this site after the site's log had dropped them. Without a record,
+   * no command reaches such a VM.
+   */
   #adoptReturned(): void {
     const { agreement, self, site, vms } = this.#deps
     const { homes, moves } = agreement.mesh.state
@@ -191,7 +212,8 @@ export class Homes {
 
   #adopt(record: Arrival): void {
     const { site } = this.#deps.agreement
-    // An empty log, which waits for a new generation, does not tell the group's level, nor whether it has the VM.
+    // Nothing is proposed while the log is empty and waits for a new generation. Such a log tells neither the group's
+    // feature level nor whether the site has the VM.
     if (site.appliedIndex === 0) return
     this.#proposals.run(`adopt ${record.m}`, (done) =>
       this.#deps.agreement.proposeSite(adoption(site, record), done),

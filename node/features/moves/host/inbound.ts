@@ -1,4 +1,4 @@
-/** A move to this host: performs the effects of migration/move/destination.ts. */
+/** Runs the destination's side of one move, by performing the effects of migration/move/destination.ts. */
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../../../protocols/features.ts'
@@ -35,7 +35,10 @@ import type { Reservations } from './reservations.ts'
 import { storeCopy } from './standby-chunks.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 
-/** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
+/**
+ * The failures with which the site's group definitely refuses a VM whose reservation has expired. After any other
+ * failure the next tick retries.
+ */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NAME_TAKEN',
   'NO_HOST',
@@ -44,12 +47,15 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'RATE_LIMITED',
   'VOLUME_REFUSED',
 ])
-/** The log answers a take with one of these when the move is over. */
+/** The failures with which the log answers a `take` when the move has already ended. */
 const ENDED: ReadonlySet<Failure['code']> = new Set(['MOVE_CANCELLED', 'NOT_GRANTED', 'NOT_FOUND'])
-/** In these phases this host can still refuse, and the VM runs on at the source. */
+/** The phases in which this host can still refuse the move, so that the VM keeps running at the source. */
 const CHECKED: ReadonlySet<Destination['phase']> = new Set(['seeding', 'seeded', 'readying', 'preparing'])
 
-/** Written while the guest is off: about a second. Rounds leave less, but a source may have made none, or this host was restarted. */
+/**
+ * The most disk data that this host writes during the downtime, about one second of work. More is written after the
+ * guest has started. Pre-copy rounds usually leave less, unless the source made none or this peer restarted.
+ */
 const LAST_BYTES_MAX = 128 * 1024 ** 2
 
 export class Inbound {
@@ -64,13 +70,13 @@ export class Inbound {
   #copied: readonly ImageId[] = []
   #hasResolved = false
   #scope: Offer['scope']
-  /** The VM's UEFI variables on its earlier host. */
+  /** The VM's UEFI variables, as fetched from the source. */
   #variables: Uint8Array | undefined
 
-  /** The features of the guest's network cards, as the source has named them. */
+  /** The features of the guest's NICs, as the source has reported them. */
   #cards: readonly string[] | undefined
 
-  /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
+  /** `preparing` is shared by all moves to this host, so that only one move at a time makes disks for a VM. */
   constructor(
     deps: Dependencies,
     { preparing, reservations }: { preparing: SingleFlight; reservations: Pick<Reservations, 'renew'> },
@@ -83,11 +89,11 @@ export class Inbound {
     this.#source = source
     this.#scope = deps.agreement.mesh.state.peers[source]?.site === deps.site ? 'site' : 'mesh'
     this.destination = startDestination(message, Math.floor(deps.clock.wallMs()))
-    // Taken before this peer was restarted.
+    // This peer may have taken the VM before it was restarted.
     if (outcomeOf(deps, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
   }
 
-  /** Images that the source has asked this host to fetch. */
+  /** The images that the move needs on this host, including all that the source has asked it to fetch. */
   get images(): readonly string[] {
     const { base, offer, older, seeds, vm } = this.destination
     const named = imagesOf([...base, ...older, ...seeds, ...(offer?.images ?? [])])
@@ -100,12 +106,15 @@ export class Inbound {
     return isRunning || (phase === 'dropped' && this.#pull === undefined)
   }
 
-  /** Whether it was cancelled in the log, and not refused by this host. */
+  /** Whether the move was cancelled in the log, as opposed to refused by this host. */
   get isWithdrawn(): boolean {
     return this.isOver && this.destination.phase === 'dropped' && this.destination.why === ''
   }
 
-  /** A bug refuses the move while this host has only fetched images for it. A GodwitError blames the sender of a message. */
+  /**
+   * Feeds an event to the state machine. While this host has only fetched images, a bug is contained by refusing the
+   * move. A GodwitError is rethrown, because it is the fault of the message's sender.
+   */
   feed(event: DestinationEvent): void {
     const isSeeding = (): boolean => ['seeding', 'seeded'].includes(this.destination.phase)
     const wasSeeding = isSeeding()
@@ -138,7 +147,10 @@ export class Inbound {
     if (destination.phase === 'taken' || destination.phase === 'dropped') this.#keepCopied([])
   }
 
-  /** The source reports the refusal under its own name, and both hosts have the same paths. */
+  /**
+   * Adds this host's name to a DISK_FULL failure. Otherwise it would look like a failure of the source, which reports
+   * it and has the same paths.
+   */
   #withHost(event: DestinationEvent): DestinationEvent {
     if (event.kind !== 'failed' || event.failure.code !== 'DISK_FULL') return event
     const { agreement, self } = this.#deps
@@ -155,33 +167,37 @@ export class Inbound {
     const spec = 'spec' in message ? message.spec : logged
     if (spec) vms.moving.announce(vm, spec)
     if (message.kind !== 'seed' || message.engine === undefined) return
-    // A source of an earlier version does not say what CPU the guest has.
+    // The CPU model is taken from the spec, because a source of an older release does not report the guest's CPU.
     const { arch, cpuModel } = spec ? specOf({ spec }) : {}
     this.#cards = message.engine.cards
     this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(arch), cpuModel)
   }
 
-  /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
+  /**
+   * Returns why this host cannot run the VM. It is checked before the first byte is fetched and before the take,
+   * because a later failure would leave the guest off.
+   */
   #refusal(): Failure | undefined {
     const { agreement, rpc } = this.#deps
     const { m, offer, phase, vm } = this.destination
     const { mesh, site } = agreement
     const record = site.state.vms[vm]
-    // Inside a site the spec of the move may differ, and this host's copy of the log may not have the move yet.
+    // A move inside a site may carry a spec that differs from the VM's, and this host's copy of the log may not have
+    // the move yet.
     const marked = record?.move?.m === m ? (record.move.spec ?? record.spec) : undefined
     const reserved = record === undefined ? (site.state.reservations[vm] ?? mesh.state.moves[vm]) : undefined
     const spec = offer?.spec ?? marked ?? reserved?.spec
     // The record of an earlier, cancelled move has an empty spec.
     if (!spec || !CHECKED.has(phase)) return undefined
     let refusal: Failure | undefined
-    // This peer answers itself at once.
+    // The local handler answers synchronously, so `refusal` is set when the call returns.
     rpc.callLocal('move.check-host', { vm, spec }, (outcome) => {
       if (!outcome.ok && outcome.failure.code === 'MOVE_REFUSED') refusal = outcome.failure
     })
     return refusal
   }
 
-  /** Agreed state, or the guest, has changed. */
+  /** Advances the move after a change of the replicated state or of the guest. */
   update(): void {
     const { vm, m } = this.destination
     const { vms } = this.#deps
@@ -193,7 +209,10 @@ export class Inbound {
     if (settled !== undefined || this.#hasPassedOn()) this.feed({ kind: 'running', ...settled })
   }
 
-  /** Whether the VM has moved on inside this site. The source, which was cut off, still waits for an answer. */
+  /**
+   * Returns whether the VM has already moved on inside this site. The source may have been cut off meanwhile, and still
+   * needs a confirmation.
+   */
   #hasPassedOn(): boolean {
     const { agreement, vms } = this.#deps
     const { vm, m } = this.destination
@@ -205,7 +224,7 @@ export class Inbound {
     this.#pull?.cancel()
   }
 
-  /** Of the group whose log decides the move, as applied here. */
+  /** Returns the locally applied generation of the group whose log decides the move. */
   #generation(): number {
     return generationOf(this.#deps.agreement[this.#scope].state)
   }
@@ -221,7 +240,7 @@ export class Inbound {
       case 'prepare':
         return this.#runPreparation(this.#prepare(effect.offer))
       case 'ready':
-        // The guest is paused until its take is committed.
+        // The group is prepared for a quick commit, because the guest is paused until the `take` is committed.
         this.#deps.agreement[effect.offer.scope].prepare()
         return this.#runPreparation(this.#ready(effect.offer))
       case 'take':
@@ -237,7 +256,11 @@ export class Inbound {
     }
   }
 
-  /** Once the guest is off, little is left after an earlier round, and reading the copy again would add to its downtime. */
+  /**
+   * Stores this host's own data of the VM as chunks, and then downloads the rest. Once the guest is off, a standby copy
+   * that an earlier round has stored is not read again. Little has changed since, and reading it would add to the
+   * downtime.
+   */
   #fetch(effect: DestinationEffect & { kind: 'pull' }): void {
     if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
     let isCancelled = false
@@ -250,7 +273,10 @@ export class Inbound {
     })
   }
 
-  /** Stores what this host has of the VM as chunks. A replica is resolved only once, because each later one has little that is new. */
+  /**
+   * Stores this host's replica and standby copy of the VM as chunks. Only the first round resolves a replica, because
+   * later replicas have little new data.
+   */
   *#storeOwnData(): Routine<ImageId[]> {
     const { vm } = this.destination
     const isFirst = !this.#hasResolved
@@ -266,7 +292,8 @@ export class Inbound {
   }
 
   #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
-    // The source has the job, and knows the budgets too.
+    // The download waits for a traffic budget without reporting it, because the source runs the job and knows the
+    // budgets too.
     const onWait = this.#scope === 'mesh' ? () => {} : undefined
     let checkedBytes = 0
     this.#pull = this.#deps.pull(
@@ -279,7 +306,7 @@ export class Inbound {
         purpose: 'moves',
       },
       (cost) => {
-        // The manifest of another image has arrived.
+        // `dedupBytes` rises when the manifest of another image has arrived.
         if (cost.dedupBytes > checkedBytes) {
           if (this.destination.phase !== 'dropped')
             this.#deps.drivers.disks.foresee?.(this.destination.vm, images)
@@ -298,7 +325,10 @@ export class Inbound {
     )
   }
 
-  /** Ends a download whose data cannot become disks here. The store has checked only that they fit when they are compressed. */
+  /**
+   * Fails the move if the downloaded data would not fit on this host as disks. The store has only checked that the
+   * compressed data fits.
+   */
   #checkRoom([first]: DiskState, dataBytes: number): void {
     const { drivers } = this.#deps
     if (first === undefined || isDown(this.destination)) return
@@ -318,14 +348,17 @@ export class Inbound {
     )
   }
 
-  /** The guest still runs at the source, or has written little since the last round. */
+  /**
+   * Writes the downloaded images into disks ahead of the take. The guest still runs at the source, or has written
+   * little since the last round.
+   */
   #stage(images: DiskState, cost: Cost): void {
     const { disks } = this.#deps.drivers
     const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
       this.#pull = undefined
-      // After any other failure the disks are made when they are needed.
+      // Only a full disk fails the move. After any other failure, the disks are made later when they are needed.
       const isFull = !outcome.ok && outcome.failure.code === 'DISK_FULL'
       this.feed(isFull ? { kind: 'failed', failure: outcome.failure } : { kind: 'pulled', cost })
     }
@@ -338,7 +371,8 @@ export class Inbound {
     const { images: disks, scope, generation, rest, wanted } = offer
     const { m, vm } = this.destination
     const arrival = vms.moving.arrivalOf(vm, m)
-    // The guest has fallen asleep, or woken up, since its machine was made. After a failure the next tick asks again.
+    // The guest has fallen asleep or woken up since its machine was made, so the new power state is recorded first.
+    // After a failure the next tick retries.
     if (arrival !== undefined && arrival.rest !== rest) {
       const { rest: _, ...others } = arrival
       return vms.moving.expect({ ...others, ...(rest && { rest }) }, (noted) => {
@@ -351,7 +385,8 @@ export class Inbound {
     this.#proposals.run('take', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
-        // Only that it is over is taken from the answer. The grant is made from this host's own copy of the log.
+        // The answer is used only to learn that the move has ended. The grant is made from this host's own copy of the
+        // log.
         if (!outcome.ok && ENDED.has(outcome.failure.code))
           this.feed({ kind: 'outcome', outcome: 'cancelled' })
         this.update()
@@ -362,8 +397,9 @@ export class Inbound {
   }
 
   /**
-   * Whether this host may have taken the VM already, in a generation whose log is lost, or before its data folder was replaced. Then the
-   * VM's disks here are newer than the offer. Once the group has all grants and promises of this host, its log has such a take.
+   * Returns whether this host may have taken the VM already, in a generation whose log is lost, or before its data
+   * folder was replaced. The VM's disks on this host would then be newer than the offer. The doubt ends once the group
+   * has all grants and promises of this host, because its log then shows such a take.
    */
   #mayHaveTaken(): boolean {
     const { agreement, self, whyCatchingUp } = this.#deps
@@ -375,7 +411,10 @@ export class Inbound {
     return isUnreported || whyCatchingUp() !== undefined
   }
 
-  /** Feeds the result to the state machine. Without one, or while another preparation of the VM runs, the next tick asks again. */
+  /**
+   * Runs a preparation, and feeds its result to the state machine. If there is no result, or another preparation of the
+   * VM is running, the next tick retries.
+   */
   #runPreparation(preparation: Routine<DestinationEvent | undefined>): void {
     this.#preparing.run(this.destination.vm, (done) =>
       this.#deps.runner.run(preparation, (outcome) => {
@@ -412,14 +451,17 @@ export class Inbound {
       waitFor<DirectAddress | undefined>((done) => moving.receive(machine, done)),
     )
     if (this.destination.phase === 'dropped') {
-      // The move ended while the machine started. No memory comes for it.
+      // The move ended while the machine was starting. No memory will arrive, so the machine is stopped.
       yield* suspend((resume) => moving.giveUp(vm, resume))
       return undefined
     }
     return { kind: 'awaiting', attempt: offer.attempt, direct: must(started) }
   }
 
-  /** Whether the link is faster than the peers' codec, and this host may take QEMU's own stream. */
+  /**
+   * Returns whether to use QEMU's own migration stream: this host must support it, no bandwidth limit may apply, and
+   * the link must be faster than the peers' codec.
+   */
   *#suitsDirect(spec: string): Routine<boolean> {
     const { drivers, isCapped, speeds } = this.#deps
     const { bytesPerSecond, vm } = this.destination
@@ -432,15 +474,17 @@ export class Inbound {
   }
 
   /**
-   * What is ready only after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
+   * Makes the VM's disks from the offered images. Disks that are ready only after the move has ended are deleted like
+   * all other remains of a cancelled move (node/reconcile/plan.ts). A failure refuses the move.
    *
-   * @returns Whether the disks are made, and the move still waits for them. A failure refuses the move.
+   * @returns Whether the disks are made and the move still waits for them.
    */
   *#makeDisks(offer: Offer): Routine<boolean> {
     const { drivers, vms } = this.#deps
     const { vm, m, phase } = this.destination
     const { epoch, images, name, rest, spec } = offer
-    // The VM is still being archived, or the group was not told of it.
+    // The move waits while the VM's earlier disks are still being archived, or while the group may not know of an
+    // earlier take.
     if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return false
     if (offer.scope !== 'site') {
       const renewed = yield* attempt(this.#reservations.renew({ m, vm, name, spec, epoch }))
@@ -476,7 +520,7 @@ export class Inbound {
   *#fetchUserData({ vm, spec }: Offer): Routine {
     if (!isWithheld(specOf({ spec }))) return
     const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.user-data', { name: vm }))
-    // The source has lost it. The guest does not need it after its first boot.
+    // The move continues if the source has lost the user data, because the guest does not need it after its first boot.
     if (!answer.ok && answer.failure.code === 'NOT_FOUND') return
     const { userData } = must(answer)
     yield* waitFor((done) => this.#deps.userData.put(vm, userData, done))
@@ -487,7 +531,7 @@ export class Inbound {
     const { firmware, tpm } = specOf({ spec })
     if (firmware !== 'uefi' && tpm !== true) return
     const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.variables', { name: vm }))
-    // An older source does not know the question. The guest gets new variables then.
+    // A source of an older release does not know the request. The guest then gets new variables.
     if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return
     const { variables } = must(answer)
     if (variables !== '') this.#variables = Buffer.from(variables, 'base64')

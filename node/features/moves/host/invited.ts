@@ -1,4 +1,7 @@
-/** Which moves a host takes part in, if it names signers or the source has no role here. Its site's log decides: other sites write the mesh's. */
+/**
+ * Decides which incoming moves a host accepts if it has signers, or if the source's site has no role at this site. The
+ * decision rests on this site's log, because other sites can write to the mesh's log.
+ */
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { homeOf, type MeshMove, takenEpoch } from '../../../state/mesh.ts'
@@ -7,7 +10,7 @@ import type { Dependencies } from './outcome.ts'
 
 type Move = { readonly m: string; readonly vm: VmId }
 
-/** Whether this host, as a destination, listens to that peer. */
+/** Returns whether this host, as the destination of a move, accepts messages from the peer `from`. */
 export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): boolean {
   const { agreement, border, site } = deps
   const { state } = agreement.mesh
@@ -18,7 +21,10 @@ export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): 
   return homeOf(state, vm).site === theirs && isAwaited(deps, { m, vm }, deps.clock.wallMs())
 }
 
-/** For a move that the mesh's log has as taken. The host may have been off since, for longer than an invitation lasts. */
+/**
+ * Returns whether this host may adopt the VM of a move that the mesh's log records as taken. An expired invitation
+ * counts, because the host may have been off for longer than an invitation lasts.
+ */
 export function mayAdopt(deps: Dependencies, move: MeshMove): boolean {
   const { border, vms } = deps
   if (!border.isClosed || isAwaited(deps, move, 0)) return true

@@ -1,9 +1,9 @@
 /**
- * Why a guest cannot move to a host while it runs. Its memory fits only a machine like the one that it comes from, and its programs
- * go on using every feature of the CPU that they have found.
+ * Checks whether a guest can move to a host while it runs. Its memory fits only a machine like its present one, and its
+ * programs keep using every CPU feature that they have detected.
  *
- * Earlier versions compare accelerator and version of QEMU alone. With one of them at either end, a guest runs during its move only if
- * its CPU is the same on every host.
+ * Older releases compare only the accelerator and the QEMU version. If either host runs such a release, a guest moves
+ * live only if its CPU is the same on every host.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Source } from '../../../../migration/move/source.ts'
@@ -11,16 +11,25 @@ import type { Engine, Platform } from '../../../../protocols/move/messages.ts'
 import { BASE_MODEL, listFeatures } from '../../../vm/cpu-levels.ts'
 import { firstDefined } from '../../../base/collections.ts'
 
-/** `model`: the guest's CPU model, where it is known. */
+/** Returns why the guest cannot move live to the host, or `undefined`. `model` is the guest's CPU model, if it is known. */
 type Check = (guest: Engine, host: Platform, model: string | undefined) => string | undefined
 
-/** Before 9.0 QEMU's emulator misses writes of a guest that migrates; up to ten pages of a busy server arrive in an older version. */
+/**
+ * The first major version of QEMU that migrates emulated guests correctly. Before 9.0 the emulator misses writes during
+ * a migration, so up to ten pages of a busy server arrive with stale content.
+ */
 const EMULATOR_SINCE = 9
-/** That of all guests of the versions that do not name it. */
+/** The machine type of all guests on Godwit releases that do not report a machine type. */
 const EARLIER_MACHINE = 'pc-q35-7.2'
-/** Follows the accelerator's name. An earlier version takes it for another accelerator, and so takes the guest only when it is off. */
+/**
+ * The suffix that is appended to the accelerator's name. An older release reads the result as a different accelerator,
+ * and therefore accepts only a cold move.
+ */
 const CHECKED = ' + CPU checks'
-/** Every QEMU gives these to a guest with room for several cores, and only newer ones list them. */
+/**
+ * The CPU features that every host is assumed to have. Every QEMU gives them to a guest that can have several cores,
+ * but only newer versions list them.
+ */
 const OF_TOPOLOGY = ['cmp-legacy', 'ht']
 
 const losesWrites: Check = ({ driver, version }) =>
@@ -42,7 +51,8 @@ const CHECKS: readonly Check[] = [
     cpu === undefined && dependsOnHost(driver, model)
       ? 'its host has not said what CPU the guest has: upgrade godwit there, which leaves its guests running'
       : undefined,
-  // Under KVM every model has the vendor of its host. The emulator gives a model the same one everywhere.
+  // The vendor matters only under KVM, where every CPU model has the vendor of its host. The emulator gives a model the
+  // same vendor everywhere.
   ({ cpu, driver }, host) =>
     cpu === undefined || driver !== 'kvm' || cpu.vendor === host.cpu.vendor
       ? undefined
@@ -59,8 +69,8 @@ const CHECKS: readonly Check[] = [
 ]
 
 /**
- * @param model As its spec names it. Counts only where the engine has no `cpu`.
- * @returns Empty when it can.
+ * Returns why a guest cannot move live to a host, or an empty string if it can.
+ * @param model The CPU model in the guest's spec. It is used only if the engine has no `cpu`.
  */
 export function whyCold(guest: Engine, host: Platform | undefined, model?: string): string {
   if (host === undefined) return 'this host cannot take a running guest'
@@ -68,37 +78,46 @@ export function whyCold(guest: Engine, host: Platform | undefined, model?: strin
   return firstDefined(CHECKS, (check) => check(plain, host, model)) ?? ''
 }
 
-/** As `whyCold`, for the memory of a snapshot, which was saved while the guest was stopped. */
+/**
+ * Returns why a host cannot resume the memory of a snapshot. Unlike `whyCold` it ignores the emulator's lost writes,
+ * because that memory was saved while the guest was stopped.
+ */
 export function whyNotResumed(guest: Engine, host: Platform | undefined): string {
   if (host === undefined) return 'it cannot take a running guest'
   const checks = CHECKS.filter((check) => check !== losesWrites)
   return firstDefined(checks, (check) => check(guest, host, undefined)) ?? ''
 }
 
-/** Why a guest cannot move to a host of an earlier version while it runs; undefined when that host's own checks are enough. */
+/**
+ * Returns why a guest cannot move live to a host of an older release, or `undefined` if that host's own checks are
+ * enough.
+ */
 export const whyColdAtOlder = (guest: Engine): string | undefined =>
   needsChecks(guest)
     ? 'the destination does not compare CPUs: upgrade godwit there, which leaves its guests running'
     : undefined
 
-/** The engine as a source sends it to a destination of any version. */
+/** Returns the guest's engine in the form that a source can safely send to a destination of any release. */
 export const announced = (guest: Engine | undefined): Engine | undefined =>
   guest !== undefined && needsChecks(guest) ? { ...guest, driver: `${guest.driver}${CHECKED}` } : guest
 
 const needsChecks = ({ cpu, driver }: Engine): boolean =>
   cpu !== undefined && dependsOnHost(driver, cpu.model)
 
-/** Every version of the emulator has all of the base model. */
+/**
+ * Returns whether a guest's CPU can differ between hosts. The emulated base model cannot, because every version of the
+ * emulator has all its features.
+ */
 const dependsOnHost = (accelerator: string, model = BASE_MODEL): boolean =>
   accelerator === 'kvm' || (accelerator === 'tcg' && model !== BASE_MODEL)
 
 /**
- * Tells a move what runs its guest now. A guest that has started again may have another CPU than the destination has agreed to, so
- * that answer is void until the next round brings a new one.
+ * Updates a move with the guest's current engine. A guest that has restarted may have a different CPU from the one that
+ * the destination accepted. The destination's answer is then void until the next round brings a new answer.
  */
 export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
   const before = source.engine?.cpu
-  // A guest that is off for a moment mostly returns as it was.
+  // The earlier engine is kept while the guest is briefly off, because it usually returns with the same CPU.
   if (now !== undefined && now.cpu === undefined && before !== undefined) return
   source.engine = announced(now)
   if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))
@@ -109,9 +128,15 @@ export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Eng
     }
 }
 
-/** Earlier versions of QEMU may crash when an encrypted stream with several connections fails. */
+/**
+ * The first major version of QEMU that may use its own migration stream. Earlier versions may crash when an encrypted
+ * stream with several connections fails.
+ */
 const DIRECT_SINCE = 9
-/** 150 Mbit/s. On a slower link the peers' codec keeps up, and sends about half as much. */
+/**
+ * The link speed from which QEMU's own stream is used: 150 Mbit/s. On a slower link the peers' codec keeps up, and
+ * sends about half as much.
+ */
 export const DIRECT_BYTES_PER_S_MIN = 18_750_000
 
 export const hasDirectStream = (qemu: Engine | Platform | undefined): boolean =>

@@ -1,12 +1,12 @@
 /**
- * The figures that the job of a move shows.
+ * Computes the progress figures that the job of a move shows.
  *
- * The whole counts each byte of the VM once, its disks and the memory of a guest that runs meanwhile, however often the guest
- * changes it. What is sent again shows in the steps, each with the bytes that the destination lacks:
+ * The total counts each byte of the disks, and in a live move of the memory, only once, however often the guest changes
+ * it. Data that is sent again shows in the steps, each with the bytes that the destination lacks:
  *
  *   base ─▶ disks ─▶ changes, round 2, 3, … ─▶ memory, round 1, 2, …
  *
- * Between these the source is `reading` the disks, and the destination `writing` them.
+ * Between these steps the source is `reading` the disks, and the destination `writing` them.
  */
 import type { Source } from '../../../../migration/move/source.ts'
 import { fetchedBytesOf, NO_COST } from '../../../../protocols/move/messages.ts'
@@ -23,18 +23,21 @@ type Figures = Pick<
 > & { readonly step: JobStep | null }
 
 export class MoveFigures {
-  /** As it was at the last event. */
+  /** The cost of the move at the previous event. */
   #cost = NO_COST
-  /** Of the newest download; 0 for that of the base. */
+  /** The round of the newest download. The download of the base is round 0. */
   #round: number | undefined
-  /** The disk that it fetches, and the bytes that were fetched before that one. */
+  /** The disk that is being fetched, and the bytes that were fetched before that disk. */
   #disk = { index: 0, fromBytes: 0 }
-  /** QEMU's pass over the memory. */
+  /** The progress of QEMU's current pass over the memory. */
   #pass = { round: 0, totalBytes: 0, leftBytes: 0 }
   #memory: Move['memory'] | undefined
   #done = { disks: 0, memory: 0 }
 
-  /** Call it after each event of the move. @param memoryBytes Of the guest; 0 when its memory does not cross. */
+  /**
+   * Returns the current figures. Call it after each event of the move.
+   * @param memoryBytes The size of the guest's memory, or 0 if the memory is not sent.
+   */
   of(move: Move, memoryBytes: number): Figures {
     const { base, cost, images, memory, phase, work } = move
     const sizes = (images.length > 0 ? images : base).map(({ bytes }) => bytes)
@@ -59,7 +62,8 @@ export class MoveFigures {
   #disksStep({ cost, images, round }: Move, sizes: number[], logicalBytes: number): JobStep | undefined {
     const before = this.#cost
     this.#cost = cost
-    // The destination adds up its downloads, so each raises the total by the size of the disks.
+    // A higher total means a new round, because the destination adds the size of the disks to the total for each
+    // download.
     if (cost.totalBytes > before.totalBytes) {
       this.#round = round + (images.length > 0 ? 1 : 0)
       this.#disk = { index: 0, fromBytes: fetchedBytesOf(before) }
@@ -81,14 +85,17 @@ export class MoveFigures {
     }
   }
 
-  /** What is left rises only when QEMU begins another pass, over the pages that the guest has changed. */
+  /**
+   * Returns the progress of the current pass over the memory. The remaining bytes rise only when QEMU begins another
+   * pass over the dirty pages, so a rise starts a new round.
+   */
   #memoryStep({ memory, phase }: Move, memoryBytes: number): JobStep | undefined {
-    // Reports without any memory are about the changed blocks, which the stream carries first.
+    // Reports without any memory are ignored. They describe the changed disk blocks, which the stream carries first.
     const isNew = memory !== this.#memory && memory.totalBytes > 0
     this.#memory = memory
     if (phase !== 'copying') this.#pass = { round: 0, totalBytes: 0, leftBytes: 0 }
     else if (isNew) {
-      // QEMU also counts the memory of devices.
+      // The value is capped at the guest's memory, because QEMU also counts the memory of devices.
       const leftBytes = Math.min(memoryBytes, memory.totalBytes - memory.memoryBytes)
       const { round } = this.#pass
       if (round === 0) this.#pass = { round: 1, totalBytes: memoryBytes, leftBytes }
@@ -102,7 +109,7 @@ export class MoveFigures {
   }
 }
 
-/** Disks are fetched one after the other. */
+/** Returns the index of the disk that is being fetched, given that disks are fetched one after the other. */
 function diskAt(sizes: readonly number[], presentBytes: number): number {
   let end = 0
   return sizes.findIndex((bytes) => (end += bytes) >= presentBytes)

@@ -1,5 +1,5 @@
 /**
- * The job of a move from this host: its progress, the checks after it, and its result.
+ * Maintains the job of a move from this host: its progress, the checks after it, and its result.
  *
  *   moving ──the move has ended, and the VM takes commands again──▶ checking (with `--check`) ──▶ over
  */
@@ -19,15 +19,21 @@ import { expectedDowntime } from './move-times.ts'
 import { type Dependencies, nameOf } from './outcome.ts'
 import { atSource } from './remedies.ts'
 
-/** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
+/**
+ * The longest time that a job waits for the site's log to clear the VM's `move` field, which would refuse the
+ * operator's next command. The wait is limited, because clearing the field needs a quorum.
+ */
 const UNMARK_MS = 2_000
 
-/** What the driver of the move knows besides its state. */
+/** The facts about a move's destination that are kept outside the source's state machine. */
 export type Destination = {
   readonly site: string
-  /** Empty until its site has chosen one. */
+  /** The destination host. It is empty until the destination site has chosen a host. */
   host: PeerId
-  /** Why the guest will be off, until the destination has its disks and says so. */
+  /**
+   * The predicted reason why the move will be cold. It is used until the destination has the disks and gives its own
+   * answer.
+   */
   readonly foreseen: string | undefined
   /** Whether the log was recovered, and cannot tell if the destination took the VM. */
   isUncertain: boolean
@@ -38,13 +44,13 @@ export class MoveJob {
   readonly #source: Readonly<Source>
   readonly #to: Readonly<Destination>
   readonly #figures = new MoveFigures()
-  /** Of this move so far, while data was sent. */
+  /** The latest speed that was measured while this move was sending data. */
   #bytesPerSecond = Infinity
   #isMoving = true
-  /** After the move: whether the VM does its work there. */
+  /** The watch that runs the checks of `--check` after the move. */
   #checking: Checking | undefined
 
-  /** `cancel`: an operator cancels the job. */
+  /** @param cancel Called when an operator cancels the job. */
   constructor(deps: Dependencies, source: Source, to: Destination, cancel: () => void) {
     this.#deps = deps
     this.#source = source
@@ -59,12 +65,15 @@ export class MoveJob {
     return !this.#isMoving && (this.#checking?.isOver ?? true)
   }
 
-  /** The move itself is in doubt again. */
+  /** Abandons the checks, because a recovery of the log has put the move itself in doubt again. */
   endChecks(): void {
     this.#checking?.abandon('a group was recovered from before the move')
   }
 
-  /** Called after each event of the move, and when agreed state has changed. */
+  /**
+   * Updates the job from the state of the move. It is called after each event of the move, and when the replicated
+   * state has changed.
+   */
   report(): void {
     if (!this.#isMoving) return
     const { agreement, clock, jobs } = this.#deps
@@ -99,7 +108,7 @@ export class MoveJob {
     }
   }
 
-  /** Between which places the VM moves, and whether the link between them is down. */
+  /** Returns the source and the destination of the move, and whether the link between them is down. */
   #route(): Pick<JobView, 'site' | 'fromPeer' | 'toSite' | 'toPeer' | 'waitsFor' | 'cancelsAt'> {
     const { agreement, clock, reaches, self, site } = this.#deps
     const { peers, sites } = agreement.mesh.state
@@ -118,7 +127,7 @@ export class MoveJob {
     }
   }
 
-  /** The hours that were asked for, and when they begin if the move waits for them. */
+  /** Returns the requested cutover window, and the time at which it opens if the move is waiting for it. */
   #window(): Pick<JobView, 'window' | 'windowOpensAt'> {
     const { clock, wallTime } = this.#deps
     const window = this.#source.wishes?.window
@@ -143,7 +152,7 @@ export class MoveJob {
     if (checks === undefined || phase !== 'done' || wanted !== 'running' || rest !== undefined)
       return finish(failure, this.#to.host)
     jobs.progress(m, { ...figures, phase: 'checking' })
-    // A guest that was late to start has done no harm if its checks succeed. One that has lost its memory has.
+    // Passed checks excuse a guest that started late. The job still fails if the guest has lost its memory.
     this.#checking = new Checking(this.#deps, this.#source, checks, this.#to.host, (failed, host) =>
       finish(failed ?? (hasLostMemory ? failure : undefined), host, {
         checked: checks.list.map(nameOfCheck).join(', '),
@@ -151,7 +160,7 @@ export class MoveJob {
     )
   }
 
-  /** The rules of a move know no names of hosts. */
+  /** Returns the move's failure with the names of the hosts added, which the state machine does not know. */
   #failure(): Failure | undefined {
     const { failure, hasLostMemory, mayRepeat, name: vm, phase, why } = this.#source
     const host = nameOf(this.#deps, this.#to.host)
@@ -164,7 +173,7 @@ export class MoveJob {
     return atSource(cancelled, vm, nameOf(this.#deps, this.#deps.self))
   }
 
-  /** @param host On which the VM is in the end. */
+  /** @param host The host on which the VM ends up. */
   #result(host: PeerId): JobView['result'] {
     const { hasLostMemory, isMemorySent, phase, rest, round, vm, wanted, whyCold, wishes } = this.#source
     const isSurprising =
@@ -185,7 +194,7 @@ export class MoveJob {
   }
 }
 
-/** While the destination works, its phase is shown. */
+/** Returns the phase that the job shows, which is the destination's phase while the destination does the work. */
 function phaseShown(phase: Source['phase'], remote: string, isUncertain: boolean): string {
   if (phase === 'cancelling' && isUncertain) return 'uncertain'
   const isThere = phase === 'seeding' || (phase === 'offering' && remote !== 'seeding')

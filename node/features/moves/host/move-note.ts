@@ -1,10 +1,16 @@
-/** What the source of a move keeps on disk (storage/records.ts), and how the move resumes from it. The note has times of the wall clock. */
+/**
+ * Builds the record that the source of a move keeps on disk (`MoveNote` in storage/records.ts), and resumes a move from
+ * it. The record uses wall-clock times.
+ */
 import type { Resumed, Source } from '../../../../migration/move/source.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import type { MoveNote } from '../../../../storage/records.ts'
 import type { BridgeMap } from './bridge-map.ts'
 
-/** So closely the length of a pause is known that began while the source's peer died. */
+/**
+ * The interval at which the record notes that the guest still runs. If the guest is paused while the source's peer
+ * dies, the downtime is known to this precision.
+ */
 const SEEN_MS = 1_000
 
 export function noteOf(source: Source, bridges: BridgeMap | undefined, clock: Clock): MoveNote {
@@ -24,7 +30,10 @@ export function noteOf(source: Source, bridges: BridgeMap | undefined, clock: Cl
   }
 }
 
-/** Whether the note on disk is outdated. `stoppedAtMs` varies by rounding. */
+/**
+ * Returns whether the record on disk is outdated. Only the presence of `stoppedAtMs` is compared, because its value
+ * varies through rounding.
+ */
 export const hasChanged = (old: MoveNote | undefined, note: MoveNote): boolean =>
   old === undefined ||
   old.rest !== note.rest ||

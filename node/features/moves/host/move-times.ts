@@ -1,8 +1,10 @@
 /**
- * What a move sends, how long it takes, and its downtime, each with a range that holds nine times in ten. Pure.
+ * Predicts the bytes, the duration and the downtime of a move, each with a range that holds nine times in ten. The
+ * functions are pure.
  *
- * forecast.ts measures what can be measured beforehand. The rest is in UNKNOWNS. One formula gives the figures of a move for any values of
- * those. The unknowns are independent, so they are seldom all at their worst: a range adds up the squares of what each of them does alone.
+ * forecast.ts measures what can be measured beforehand, and UNKNOWNS lists the rest. One formula gives the figures of a
+ * move for any values of the unknowns. The unknowns are independent and seldom all at their worst, so a range is the
+ * root of the summed squares of their individual effects.
  */
 import { LAN_TRIP_MS } from '../../../../migration/live/effort.ts'
 import type { JobView, MoveForecast, Range } from '../../../rpc/views.ts'
@@ -10,101 +12,137 @@ import type { JobView, MoveForecast, Range } from '../../../rpc/views.ts'
 const MIB = 1024 ** 2
 
 const UNKNOWNS = {
-  /** Factor on the measured bytes. They are known from samples, of which a few pages and chunks may carry most. */
+  /** The factor on the measured bytes. The measurement uses samples, in which a few pages and chunks may dominate. */
   bytes: { low: 0.65, likely: 1, high: 1.3 },
-  /** Share that crosses of what the hosts had no time to compare. */
+  /** The share that is actually sent of the data that the hosts had no time to compare. */
   unsure: { low: 0, likely: 1, high: 1 },
-  /** This share of the memory is not looked up. A move skips that work while a link with the round trip of a LAN has room. */
+  /**
+   * The share of the memory that is sent without looking its pages up at the destination. A move skips the lookup while
+   * a link with a LAN's round-trip time has spare capacity.
+   */
   skipped: { low: 0, likely: 0, high: 1 },
-  /** What a running guest changes meanwhile, as a share of those bytes. At the high end it takes 40 % of the link. */
+  /**
+   * The data that a running guest changes during the move, as a share of the measured bytes. At the high end, the
+   * changes take 40 % of the link.
+   */
   changes: { low: 0, likely: 0.1, high: 0.7 },
-  /** Besides, for messages and the state of devices, and for a guest of which the destination has nearly everything. */
+  /**
+   * The additional bytes for messages and device state. They matter for a guest whose data the destination already has
+   * almost completely.
+   */
   moreBytes: { low: 0, likely: 0, high: MIB },
-  /** Factor on the time on the link: others use it too, and a short test ends before TCP has found its rate. */
+  /**
+   * The factor on the transfer time. Other traffic shares the link, and a short speed test ends before TCP has reached
+   * its full rate.
+   */
   link: { low: 0.6, likely: 1, high: 1.4 },
-  /** Factor on the round trips: rounds and requests may be repeated, and replies queue behind data. */
+  /** The factor on the round trips. Rounds and requests may be repeated, and replies queue behind data. */
   trips: { low: 0.5, likely: 1, high: 2 },
-  /** Factor on the time of the hosts' work. Their speed is measured for some seconds only, and that of their disks not at all. */
+  /**
+   * The factor on the hosts' processing time. Their CPU speed is measured for only some seconds, and their disk speed
+   * not at all.
+   */
   work: { low: 0.5, likely: 1, high: 1.9 },
-  /** Factor on the hosts' work in a pause, which is so short that one slow flush or a busy CPU shows. */
+  /**
+   * The factor on the hosts' processing time while the guest is paused. The pause is so short that one slow flush or a
+   * busy CPU changes it noticeably.
+   */
   pause: { low: 0.15, likely: 1, high: 3 },
-  /** This share of PAUSE_REST has to cross in a pause. */
+  /** The share of PAUSE_REST that has to be sent while the guest is paused. */
   rest: { low: 0, likely: 0, high: 1 },
-  /** Factor on the time from the power button to the end of the guest. Only the guest knows it. */
+  /** The factor on the time that the guest takes to shut down, which the host cannot predict. */
   shutdown: { low: 0.15, likely: 1, high: 2.5 },
 } satisfies Record<string, Record<'low' | 'likely' | 'high', number>>
 
 type Unknown = keyof typeof UNKNOWNS
-/** A value for each unknown. */
+/** Returns the assumed value of each unknown. */
 type Guess = (unknown: Unknown) => number
 
-/** Bytes that hosts of slowness 1 get through in a second, however fast the link is. */
+/** The bytes per second that hosts of the reference speed (slowness 1) can process, however fast the link is. */
 const WORK_BYTES_PER_S = {
-  /** Changed chunks, which both ends compare with their earlier blocks. */
+  /** The rate for changed chunks, which both hosts compare with their earlier blocks. */
   compared: 25 * MIB,
-  /** Overlays that the destination writes. */
+  /** The rate at which the destination writes overlays. */
   written: 150 * MIB,
-  /** Pages of memory, which both ends read, look up and write. */
+  /** The rate for pages of memory, which the hosts read, look up and write. */
   memory: 35 * MIB,
-  /** The same in QEMU's own stream. */
+  /** The rate for pages of memory in QEMU's own migration stream. */
   direct: 80 * MIB,
 }
-/** Work of any size: to capture the disks and start QEMU, twice if the guest runs meanwhile; to pause it and wake it. */
+/**
+ * The processing times that do not depend on the VM's size. `start` covers capturing the disks and starting QEMU, and
+ * counts twice in a live move. `pause` covers pausing and resuming the guest.
+ */
 const WORK_MS = { start: 1_200, pause: 200 }
-/** A guest with more memory runs more programs, each of which has to end. */
+/** The expected shutdown time. It grows with the memory, because a larger guest runs more programs that have to exit. */
 const SHUTDOWN_MS = { perGiB: 8_000, most: 10_000 }
-/** These count the requests and proposals that follow each other. */
+/** The round trips of a move, counted from the requests and proposals that follow each other. */
 const TRIPS = {
-  /** These round trips come before the guest stops. A guest that runs adds a round of its disks, and its memory adds the opening of a stream. */
+  /**
+   * The round trips before the guest stops. A running guest adds a round for its disks, and sending its memory adds the
+   * opening of a stream.
+   */
   before: { off: 8, cold: 12, warm: 16, live: 16 },
-  /** A cold move takes these round trips while its guest is off. */
+  /** The round trips that a cold move takes while its guest is off. */
   off: 9,
   /** The pause of a live move includes half a round trip, in which the offer travels to the destination. */
   pause: 0.5,
 }
-/** The state of the devices and the last pages can be this large, and TCP needs these round trips to open its window for them. */
+/**
+ * The upper estimate for the device state and the last dirty pages, and the round trips that TCP needs to open its
+ * window for them.
+ */
 const PAUSE_REST = { bytes: MIB / 2, trips: 2 }
-/** Of a take, where the group that decides is not known. */
+/** The round trips that are assumed for committing the `take` entry if the deciding group is not known. */
 const TAKE_TRIPS = 1.5
-/** They arrive within a second over any link, so its speed need not be known. */
+/** The amount of data that arrives within a second over any link, so that the link's speed need not be measured. */
 export const QUICK_BYTES = 64 * 1024
-/** What is left for when the guest is off, unless it writes faster than the link carries (migration/move/rounds.ts). */
+/**
+ * The disk data that is left to send once the guest is off, unless the guest writes faster than the link carries
+ * (migration/move/rounds.ts).
+ */
 const LAST_BYTES = MIB
 
-/** Moves send in bursts. Together they keep a link busy for at most this part of their time, so that bursts seldom meet. */
+/**
+ * The largest share of the time for which parallel moves together may keep a link busy. Moves send in bursts, which
+ * then seldom overlap.
+ */
 const LINK_SHARE_MAX = 0.25
-/** That a move keeps busy: a live one the guest, QEMU's migration, the codec and the peer. */
+/**
+ * The CPUs that one move keeps busy. A live move needs one each for the guest, QEMU's migration, the codec and the
+ * peer.
+ */
 const CPUS = { live: 4, cold: 1 }
-/** Each also reads and writes disks. */
+/** The most moves at once, even with enough CPUs and bandwidth, because each move also reads and writes disks. */
 const AT_ONCE_MAX = 4
 
 export type MemoryCost = {
-  /** Of the pages that are not zeros. */
+  /** The total size of the pages that are not all zeros. */
   readonly usedBytes: number
   readonly wireBytes: number
-  /** This part of `wireBytes` may not cross after all. */
+  /** The part of `wireBytes` that may not have to be sent after all. */
   readonly unsureBytes: number
-  /** The look-up of pages saves this much on the wire. */
+  /** The bytes that are saved on the wire by looking up pages that the destination already has. */
   readonly savedBytes?: number
-  /** The memory crosses in QEMU's own stream. */
+  /** Whether the memory is sent in QEMU's own migration stream. */
   readonly isDirect?: boolean
 }
 const NO_MEMORY: MemoryCost = { usedBytes: 0, wireBytes: 0, unsureBytes: 0 }
 
 type Terms = {
-  /** These four are of the disks. */
+  /** The bytes to send for the disks. The next three fields also describe only the disks. */
   readonly wireBytes: number
   readonly unsureBytes?: number | undefined
   readonly comparedBytes?: number
   readonly overlayBytes?: number
-  /** This is the slowness of the slower host (node/base/slowness.ts). */
+  /** The slowness factor of the slower host (node/base/slowness.ts). */
   readonly slowness?: number
-  /** Infinity when it is not known. */
+  /** The speed of the link, or Infinity if it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
   readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
-  /** This is the size of the guest's whole memory. */
+  /** The size of the guest's whole memory. */
   readonly memoryBytes?: number
   readonly memory?: MemoryCost | undefined
 }
@@ -163,7 +201,8 @@ function moveOf(terms: Terms, guess: Guess): Move {
     workMs((bytes * 1_000) / WORK_BYTES_PER_S[kind])
   const tripMs = guess('trips') * terms.rttMs
   const diskBytes = sent(terms) + (guest === 'off' ? 0 : guess('moreBytes'))
-  // Link and hosts work at once, but some parts keep only the link busy, and others only the hosts.
+  // The link and the hosts work in parallel, but some data keeps only the link busy and other data only the hosts. So
+  // the time lies between the larger part and the sum.
   const disksMs =
     Math.hypot(sendMs(diskBytes), passMs(comparedBytes, 'compared')) + passMs(overlayBytes, 'written')
   const memoryMs = Math.hypot(
@@ -189,7 +228,7 @@ function moveOf(terms: Terms, guess: Guess): Move {
     warm: 2 * startMs + pauseMs,
     live: 2 * startMs + pauseMs,
   }[guest]
-  // These bytes take no time, because they are sent only while the link has room.
+  // The bytes of skipped lookups add no time, because they are sent only while the link has spare capacity.
   const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
     wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),
@@ -198,7 +237,7 @@ function moveOf(terms: Terms, guess: Guess): Move {
   }
 }
 
-/** How many such moves fit side by side, so that none is slower than alone. */
+/** Returns how many moves with these figures can run in parallel without slowing each other down. */
 export function movesAtOnce(
   { bytesPerSecond, seconds, wireBytes }: Pick<MoveForecast, 'bytesPerSecond' | 'seconds' | 'wireBytes'>,
   isLive: boolean,
@@ -210,7 +249,10 @@ export function movesAtOnce(
   return Math.max(1, Math.floor(fitting))
 }
 
-/** Of a move that runs, before the guest is off; null while it is not known whether the guest will be. */
+/**
+ * Returns the expected downtime of a move in progress. The values are null while it is unknown whether the move will be
+ * live or cold.
+ */
 export function expectedDowntime(
   whyCold: string | undefined,
   link: { readonly bytesPerSecond: number; readonly rttMs: number },
@@ -219,7 +261,8 @@ export function expectedDowntime(
   if (whyCold === undefined) return { expectedStandstillMs: null, standstillRangeMs: null }
   const terms = {
     ...link,
-    // The rate of the job is often that of the hosts' work, which says nothing about the few bytes of a pause.
+    // A live move ignores the job's rate. That rate often reflects the hosts' processing, which says nothing about the
+    // few bytes that are sent during the pause.
     ...(whyCold === '' && { bytesPerSecond: Infinity }),
     memoryBytes,
     wireBytes: LAST_BYTES,

@@ -1,6 +1,7 @@
 /**
- * The moves that this host takes part in. What a move needs to survive a crash is in the logs, and in its source's note: a move that the site's
- * log has, and this process does not, is resumed at start and whenever it is found.
+ * Manages all moves that this host takes part in. The state that a move needs to survive a crash is in the logs and in
+ * a record on its source's disk. A move that is in the site's log but unknown to this process is resumed, at startup or
+ * whenever it is found.
  */
 import { MOVES_ACROSS_RECOVERIES } from '../../../../protocols/features.ts'
 import { hearsSource } from './invited.ts'
@@ -23,7 +24,7 @@ import { Reservations } from './reservations.ts'
 import type { MeshMove } from '../../../state/mesh.ts'
 import { SiteTies } from './site-ties.ts'
 
-/** How often unanswered messages and proposals are repeated. */
+/** The interval at which unanswered messages and proposals are repeated. */
 const TICK_MS = 1_000
 
 export class Moves {
@@ -36,7 +37,7 @@ export class Moves {
   readonly #proposals = new SingleFlight()
   readonly #preparing = new SingleFlight()
   readonly #homes: Homes
-  /** Moves to this host of which no log knows any more: each VM's newest one takes the place of the one before. */
+  /** The ids of moves to this host that no log records any more, because the logs keep only the newest move of each VM. */
   readonly #forgotten = new Set<string>()
   readonly #tasks: Tasks
 
@@ -63,7 +64,7 @@ export class Moves {
     for (const inbound of this.#inbound.values()) inbound.stop()
   }
 
-  /** What the moves from this host have told their destinations to fetch. */
+  /** Returns the images that the moves from this host have told their destinations to fetch. */
   sent(): { readonly vm: VmId; readonly images: readonly string[] }[] {
     return [...this.#outbound.values()].map(({ source: { base, images, seeds, vm } }) => ({
       vm,
@@ -76,12 +77,12 @@ export class Moves {
     this.#begin(new Outbound(this.#deps, m, vm, order))
   }
 
-  /** Agreed state, or a guest, has changed: moves may have ended. */
+  /** Advances all moves after a change of the replicated state or of a guest, which may have ended a move. */
   update(): void {
     if (this.#tasks.isStopped) return
     for (const outbound of this.#outbound.values()) {
       outbound.update()
-      // Its job waits until the site's log has let the VM go.
+      // The departure is recorded at once, because the move's job waits until the site's log has dropped the VM.
       const record = this.#deps.agreement.site.state.vms[outbound.source.vm]
       if (outbound.source.phase === 'done' && record !== undefined) this.#homes.recordDeparture(record)
     }
@@ -89,7 +90,7 @@ export class Moves {
     this.#homes.adoptNamed()
   }
 
-  /** Whether a move has stopped the guest, so that nothing else may start it, or end the grant. */
+  /** Returns whether a move has stopped the guest. Nothing else may then start the guest or end its grant. */
   controlsGuest(vm: VmId): boolean {
     if (this.departures.isUnconfirmed(vm)) return true
     for (const outbound of this.#outbound.values())
@@ -97,28 +98,35 @@ export class Moves {
     return false
   }
 
-  /** Whether the outcome of the move that carried a guest here is still open. */
+  /** Returns whether the move that brought a guest to this host is still undecided. */
   isAwaited(vm: VmId, attempt: string): boolean {
     const m = moveOfAttempt(attempt)
-    // After a restart the source goes on with it.
+    // The logs are checked too, because the source continues an open move after this peer has restarted.
     return this.#inbound.get(m)?.isOver === false || this.#isOpen(vm, m)
   }
 
-  /** Whether this peer's copies of the logs have the move as undecided. */
+  /** Returns whether this peer's copies of the logs show the move as undecided. */
   #isOpen(vm: VmId, m: string): boolean {
     const { mesh, site } = this.#deps.agreement
     const { [vm]: move } = mesh.state.moves
     return (move?.m === m && move.state === 'intended') || site.state.vms[vm]?.move?.m === m
   }
 
-  /** Whether a move to this host has ended without the VM, so that nothing needs what it has made here. */
+  /**
+   * Returns whether a move to this host has ended without bringing the VM, so that the disks and the machine that it
+   * made can be deleted.
+   */
   isAbandoned(vm: VmId, m: string): boolean {
-    // A newer move may be making its disks in the same place.
+    // Nothing counts as abandoned during a preparation, because a newer move may be making its disks in the same
+    // folder.
     if (this.#preparing.isRunning(vm) || this.isAwaited(vm, m)) return false
     return this.outcomeOf(vm, m) === 'cancelled' || this.#forgotten.has(m)
   }
 
-  /** The move that takes a VM away from this host. One that is being cancelled counts only when there is no other. */
+  /**
+   * Returns the id of the move that takes a VM away from this host. A move that is being cancelled counts only if there
+   * is no other move.
+   */
   activeMove(vm: VmId): string | undefined {
     const all = [...this.#outbound.values()].filter(({ ended, source }) => source.vm === vm && !ended)
     const active = all.find(({ source }) => source.phase !== 'cancelling') ?? all[0]
@@ -127,37 +135,43 @@ export class Moves {
     return promised !== undefined && this.outcomeOf(vm, promised) === undefined ? promised : undefined
   }
 
-  /** Whether a move of the VM has gone beyond sending its disks in rounds. */
+  /** Returns whether a move of the VM has gone beyond the pre-copy rounds of its disks. */
   isHandingOver(vm: VmId): boolean {
     const m = this.activeMove(vm)
     const source = m === undefined ? undefined : this.#outbound.get(m)?.source
     return m !== undefined && (source === undefined || !isPreparing(source))
   }
 
-  /** Whether a guest of this host is down until that peer has its disks. */
+  /** Returns whether a guest of this host is down until `peer` has fetched its disks. */
   hasGuestWaitingFor(peer: PeerId): boolean {
     return this.#outbound.values().some((outbound) => outbound.hasGuestWaitingFor(peer))
   }
 
-  /** Holds move `m` back for a command, as `Outbound.admit` does. */
+  /** Holds move `m` back while an operator's command acts on the guest; see `Outbound.admit`. */
   admit(m: string, wanted?: SiteVm['wanted']): (() => void) | undefined {
     return this.#outbound.get(m)?.admit(wanted)
   }
 
-  /** The active move of a VM, if it is being cancelled. While this host is cut off that can last; the guest is free meanwhile. */
+  /**
+   * Returns the id of the VM's active move if that move is being cancelled. Cancelling can take long while this host is
+   * cut off, and the move does not hold the guest meanwhile.
+   */
   cancelling(vm: VmId): string | undefined {
     const m = this.activeMove(vm)
     return m !== undefined && this.#outbound.get(m)?.source.phase === 'cancelling' ? m : undefined
   }
 
-  /** Whether a command for a VM still reaches it, should another site turn out to have taken it. */
+  /** Returns whether a command for a VM would still reach it if another site turns out to have taken the VM. */
   canForwardCommands(vm: VmId): boolean {
     const { agreement, site, vms } = this.#deps
     const isPromisedAway = vms.promisedTo(vm) !== undefined && vms.promiseOf(vm)?.to?.site !== site
     return !isPromisedAway || agreement.mesh.level >= MOVES_ACROSS_RECOVERIES
   }
 
-  /** The images that each move here refers to; undefined while they are not known yet. */
+  /**
+   * Returns the images that each move of this host refers to. `images` is `undefined` for a move whose images are not
+   * known yet.
+   */
   images(): { readonly name: string; readonly images: readonly string[] | undefined }[] {
     const { agreement, self } = this.#deps
     const outbound = [...this.#outbound.values()]
@@ -188,7 +202,8 @@ export class Moves {
 
   outcomeOf(vm: VmId, m: string): 'taken' | 'cancelled' | undefined {
     const outcome = outcomeOf(this.#deps, vm, m)
-    // The log answered the cancel, though it may keep the record of a newer move only.
+    // The local state counts too: the log may have confirmed the cancel, although it keeps only the record of a newer
+    // move.
     return outcome ?? (this.#outbound.get(m)?.source.phase === 'cancelled' ? 'cancelled' : undefined)
   }
 
@@ -223,12 +238,14 @@ export class Moves {
       this.#outbound.get(message.m)?.receive(from, message)
       return message.kind === 'running' ? this.update() : undefined
     }
-    // A held guest that is not found yet would be reported as lost. The source asks again.
+    // Messages are ignored until this peer has found its guests, because a held guest would be reported as lost. The
+    // source repeats its message.
     if (!this.#deps.vms.isStarted) return
     if (!hearsSource(this.#deps, from, message)) return
     const { m, vm } = message
     let inbound = this.#inbound.get(m)
-    // A move that was cancelled in one generation of its log may stand in the next: then its source offers it again.
+    // A withdrawn move can start again. A recovery may lose its cancel entry, and the source then offers the move
+    // again.
     if (inbound === undefined || (inbound.isWithdrawn && this.outcomeOf(vm, m) === undefined)) {
       if (this.outcomeOf(vm, m) === 'cancelled') return
       const shared = { preparing: this.#preparing, reservations: this.reservations }
@@ -240,10 +257,12 @@ export class Moves {
   }
 
   #tick(): void {
-    // Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first.
+    // Interrupted moves are resumed from the logs, so a peer whose data folder was replaced must catch up with them
+    // first.
     if (this.#deps.whyCatchingUp() !== undefined) return
     for (const [m, outbound] of this.#outbound) {
-      // It is resumed or withdrawn from what the present log and the promise say.
+      // A move whose `take` was lost is dropped here. It is then resumed or withdrawn according to the current log and
+      // the promise.
       if (outbound.isTakeLost) {
         outbound.job.endChecks()
         this.#outbound.delete(m)
@@ -257,7 +276,7 @@ export class Moves {
     for (const [m, inbound] of this.#inbound) {
       inbound.feed({ kind: 'tick' })
       inbound.update()
-      // Kept until the log has the outcome: a refused move would start again with the next offer.
+      // A move is kept until the log has its outcome. Otherwise a refused move would start again with the next offer.
       if (inbound.isOver && this.outcomeOf(inbound.destination.vm, m) !== undefined) this.#inbound.delete(m)
     }
     this.#resumeMarked()
@@ -269,12 +288,15 @@ export class Moves {
     this.departures.tick()
   }
 
-  /** VMs that the site's log marks as moving: an ended move is recorded, any other is resumed. */
+  /**
+   * Handles the VMs that the site's log marks as moving: records the end of each move that has ended, and resumes the
+   * other moves.
+   */
   #resumeMarked(): void {
     const { agreement, jobs, self, transport, vms } = this.#deps
     const connected = new Set(transport.connected())
     for (const vm of Object.values(agreement.site.state.vms)) {
-      // The host of a VM that has left records it; for a host that is unreachable another one does.
+      // Normally the VM's own host records that the VM has left. Another peer does so if that host is unreachable.
       if (vm.host !== self && !connected.has(vm.host)) this.#homes.recordDeparture(vm)
       if (vm.host !== self) continue
       const { id } = vm
@@ -285,10 +307,11 @@ export class Moves {
       const { m, host } = vm.move
       const outcome = outcomeOf(this.#deps, id, m)
       const known = this.#outbound.get(m)
-      // The VM was away and has come back: its new record is about to be applied.
+      // The VM has left and come back, and its new record is about to be applied, so there is nothing to do.
       if (outcome === 'taken') continue
       if (outcome === 'cancelled' || known?.source.phase === 'cancelled') {
-        // Never for phase `done`: that the move was taken is the leader's answer, and this copy of its log may be behind.
+        // A move in phase `done` is never cancelled here. The leader has answered that it was taken, and the local copy
+        // of the log may just be behind.
         const why = (jobs.get(m)?.error || 'cancelled').slice(0, 300)
         const generation =
           outcome === 'cancelled' ? generationOf(agreement.site.state) : this.#generationOf(id, m, 'site')
@@ -301,14 +324,14 @@ export class Moves {
     }
   }
 
-  /** Why a move that is only in the site's log is withdrawn; undefined when it goes on. */
+  /** Returns why a move that is only in the site's log must be withdrawn, or `undefined` if it can continue. */
   #whyWithdrawn({ id, move }: SiteVm, m: string): string | undefined {
     const { agreement, jobs, vms, whyUnconfirmed } = this.#deps
     if (jobs.interrupted(m)?.phase === 'cancelling')
       return 'it was being cancelled when its source was restarted'
     const other = this.activeMove(id)
     if (other !== undefined && other !== m) return `it is under move ${other}`
-    // A second offer could send the disks as they were when the folder was saved.
+    // Continuing is unsafe, because a second offer could send the outdated disks of the restored data folder.
     if (whyUnconfirmed(id) !== undefined) return 'the data folder of its source was replaced'
     const current = generationOf(agreement.site.state)
     const isOld = (move?.generation ?? current) !== current
@@ -327,8 +350,9 @@ export class Moves {
   }
 
   /**
-   * A promise keeps its VM off, so its move has to end. After a recovery, or on an old data folder, no log may know the move: then the
-   * log is asked to cancel it, once this peer has caught up with both.
+   * Cancels the moves that this host has a promise for but that no log knows, which can happen after a recovery or with
+   * an old data folder. A promise keeps its VM off until its move has ended. The cancel is proposed once this peer has
+   * caught up with both logs.
    */
   #resolvePromises(): void {
     const { self, vms, agreement } = this.#deps
@@ -345,7 +369,10 @@ export class Moves {
     })
   }
 
-  /** A move to this host that was cancelled while this peer was down may have been followed by others. */
+  /**
+   * Finds the incoming moves on disk that no log records any more. Such a move was cancelled while this peer was down,
+   * and later moves have replaced its record.
+   */
   #resolveArrivals(): void {
     const { vms } = this.#deps
     const unresolved = (): string[] => {
@@ -360,14 +387,18 @@ export class Moves {
     })
   }
 
-  /** Moves to this host that were cancelled while it was cut off, and followed by others: no log tells their outcome any more. */
+  /**
+   * Ends the incoming moves that were cancelled while this host was cut off. Later moves have replaced their records,
+   * so no log tells their outcome.
+   */
   #endSuperseded(): void {
     const unknown = (): Inbound[] =>
       [...this.#inbound.values()].filter(
         ({ destination: { vm, m, phase } }) =>
           phase !== 'taken' && phase !== 'dropped' && !this.#isOpen(vm, m) && !this.outcomeOf(vm, m),
       )
-    // Only those that are here now: a move that begins while this peer catches up may not be in its logs yet.
+    // The candidates are fixed before catching up, because a move that begins meanwhile may not be in the local logs
+    // yet.
     const asked = new Set(unknown())
     if (asked.size === 0) return
     this.#whenCaughtUp('superseded', () => {
@@ -375,7 +406,10 @@ export class Moves {
     })
   }
 
-  /** Intents of this host without a move: it was killed before it marked the VM and the job cannot begin again, or the intent was committed too late. */
+  /**
+   * Withdraws this host's `move-intend` entries that have no running move. Either the peer was killed before it marked
+   * the VM and the job cannot restart, or the entry was committed too late.
+   */
   #withdrawAbandoned(): void {
     const { agreement, jobs, self } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
@@ -394,7 +428,10 @@ export class Moves {
     this.#proposals.run(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
   }
 
-  /** The only generation of a log in which a move of this host can have been taken; 0 when there may be several. */
+  /**
+   * Returns the only generation of a log in which a move of this host can have been taken, or 0 if there may be
+   * several.
+   */
   #generationOf(vm: VmId, m: string, log: 'mesh' | 'site'): number {
     const promise = this.#deps.vms.promiseOf(vm)
     if (promise?.m === m) return promise.generation ?? 0

@@ -1,4 +1,7 @@
-/** A move from this host: performs the effects of migration/move/source.ts. Its job (move-job.ts) reports its progress. */
+/**
+ * Runs the source's side of one move, by performing the effects of migration/move/source.ts. Its job (move-job.ts)
+ * reports its progress.
+ */
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import { describeFailure, failureOf } from '../../../../protocols/errors.ts'
 import { attemptName } from '../../../../migration/move/attempt.ts'
@@ -41,20 +44,20 @@ import { SingleFlight } from '../../../base/single-flight.ts'
 import { withDiskSize } from '../../../state/quotas.ts'
 import { followEngine, hasDirectStream } from './live-checks.ts'
 
-/** A move without progress for this long is withdrawn: most links are back sooner. */
+/** The time without progress after which a move is withdrawn. Most link outages end sooner. */
 const TIMEOUT_MS = 30 * 60_000
 
 type Step = 'reserve' | 'intend' | 'mark'
 
-/** Where a VM is to go, and on which terms. */
+/** The destination and the options of a move. */
 export type Order = {
   readonly site: string
-  /** Empty: the destination's site chooses one. */
+  /** The destination host. If it is empty, the destination site chooses a host. */
   readonly host: PeerId
   readonly bytesPerSecond?: number | undefined
   readonly wishes?: MoveOptions | undefined
   readonly bridges?: BridgeMap | undefined
-  /** Why the guest will be off, as far as both ends know; empty: it runs on. */
+  /** The reason why the move will be cold, as far as both hosts know. It is empty for a live move. */
   readonly whyCold?: string
 }
 
@@ -64,19 +67,19 @@ export class Outbound {
   readonly #deps: Dependencies
   readonly #to: Destination
   readonly #bridges: BridgeMap | undefined
-  /** In the site's log when the move began. */
+  /** The spec that the site's log had for the VM when the move began. */
   readonly #recordedSpec: string | undefined
   readonly #actions = new SingleFlight()
   /** The generation in which each log last had this move. */
   readonly #seenIn: { mesh?: number; site?: number } = {}
-  /** Sends the running guest. */
+  /** The handle of the transfer that sends the guest's memory. */
   #sending: { cancel(): void } | undefined
-  /** An operator has confirmed that the destination never runs the VM again. */
+  /** Whether an operator has confirmed that the destination will never run the VM again. */
   #isForced = false
-  /** Commands for the guest that are in progress. */
+  /** The number of operators' commands for the guest that are in progress. */
   #commands = 0
 
-  /** `recovered`: what logs and promises say about a move that a restart interrupted. */
+  /** @param recovered The state of a move that a restart has interrupted, as read from the logs and the promise. */
   constructor(
     deps: Dependencies,
     m: string,
@@ -89,10 +92,12 @@ export class Outbound {
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
-    // The guest may have overwritten the damage in its first images. A move that begins with a capture does not need them.
+    // The move begins with a capture if the VM's original images are outdated or damaged. It then does not need those
+    // images, and the guest may have overwritten the damage.
     const beginsWithCapture =
       deps.drivers.disks.hasMovedOn?.(id) === true || disks.some(({ image }) => deps.isDamaged(image))
-    // A holder of replicas lacks what the guest has overwritten of its first images, and does not need it.
+    // A recovery point that both hosts have is the preferred base. A holder of replicas lacks the overwritten parts of
+    // the original images, and does not need them.
     const base = deps.sharedDisks(id, to) ?? (beginsWithCapture ? [] : disks)
     const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base } as const
     const note = deps.vms.moving.noteOf(id, m) ?? {}
@@ -123,18 +128,18 @@ export class Outbound {
     return hasEnded(this.source)
   }
 
-  /** Whether the log that had the take has given way to one without it. */
+  /** Whether a recovery has replaced the log that had the `take` entry with a log that lacks it. */
   get isTakeLost(): boolean {
     const { vm, m, takenIn } = this.source
     return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#deps, vm, m)
   }
 
   /**
-   * Lets an operator's command act on the guest, if the move only waits for its hours or its turn. It then neither reads the disks nor
-   * takes the guest until the command has ended.
+   * Lets an operator's command act on the guest, if the move is only waiting for its cutover window or its turn. The
+   * move then neither reads the disks nor stops the guest until the command has ended.
    *
    * @param wanted The state that the command commits, if any.
-   * @returns What to call at the end of the command; undefined when the command is refused.
+   * @returns The function to call at the end of the command, or `undefined` if the command is refused.
    */
   admit(wanted?: Source['wanted']): (() => void) | undefined {
     const { source } = this
@@ -146,7 +151,7 @@ export class Outbound {
   }
 
   tick(): void {
-    // Otherwise the VM stays busy for as long as a move waits for its link.
+    // A move to a removed host is cancelled at once. Otherwise the VM would stay busy until the move times out.
     if (isRemoved(this.#deps.agreement.mesh.state, this.#to.host))
       this.feed({ kind: 'cancel', why: 'its destination was removed from the mesh' })
 
@@ -154,7 +159,10 @@ export class Outbound {
     if (this.ended) this.job.report()
   }
 
-  /** A bug ends only the move until that has touched the guest. After that it ends the peer, whose next start goes by what is on disk. */
+  /**
+   * Feeds an event to the state machine. Before the move has touched the guest, a bug only aborts the move. After that,
+   * a bug crashes the peer, which recovers from the state on disk at its next start.
+   */
   feed(event: SourceEvent): void {
     const wasPreparing = isPreparing(this.source)
     try {
@@ -192,7 +200,10 @@ export class Outbound {
     if (source.attempt > attempt) this.#prepareSend()
   }
 
-  /** The destination starts its machine for a new attempt. Inside a site the memory seldom needs the codec of the peers. */
+  /**
+   * Prepares the peers' memory codec while the destination starts its machine for a new attempt. A move inside a site
+   * skips this, because it seldom needs the codec.
+   */
   #prepareSend(): void {
     const { drivers, whenIndexed } = this.#deps
     const { scope, seeds, vm } = this.source
@@ -216,7 +227,10 @@ export class Outbound {
     return window === undefined || isActive(window, wallTime(clock.wallMs()))
   }
 
-  /** The site's log has the mark of a move until its VM is taken, or stays. */
+  /**
+   * Returns whether all moves that must cut over before this one have ended. The site's log marks a VM as moving until
+   * its move is taken or cancelled.
+   */
   #hasTurn(): boolean {
     const after = this.source.wishes?.after
     if (after === undefined) return true
@@ -235,13 +249,14 @@ export class Outbound {
 
   receive(from: PeerId, message: Message): void {
     if (from !== this.#to.host) return
-    // The destination answers for the VM's spec. Only the preflight has asked it about the machine that runs.
+    // The preflight's reason for a cold move overrides this answer. The destination answers for the VM's spec, and only
+    // the preflight has asked it about the machine that actually runs.
     if (message.kind === 'seeded' && this.source.machine !== undefined && this.#to.foreseen)
       return this.feed({ kind: 'message', message: { ...message, whyCold: this.#to.foreseen } })
     this.feed({ kind: 'message', message })
   }
 
-  /** Agreed state, or a guest, has changed: the move may have ended. */
+  /** Advances the move after a change of the replicated state or of a guest, which may have ended the move. */
   update(): void {
     if (this.ended) return this.job.report()
     const { vm, m, guest } = this.source
@@ -253,7 +268,10 @@ export class Outbound {
     this.feed({ kind: 'outcome', outcome, why })
   }
 
-  /** Withdraws the move when a log was recovered from before it. Such a log reserves nothing for the move. */
+  /**
+   * Withdraws the move if a log was recovered to a state from before the move. Such a log reserves nothing for the
+   * move.
+   */
   #checkLogs(): void {
     const { mesh, site } = this.#deps.agreement
     const { vm, m, scope } = this.source
@@ -261,7 +279,8 @@ export class Outbound {
       site: site.state.vms[vm]?.move?.m === m,
       mesh: scope === 'site' || mesh.state.moves[vm]?.m === m,
     }
-    // The move carries the spec that it began with, which would undo a change that was committed before its mark.
+    // The move is cancelled if the spec changed before the VM was marked as moving. The move carries the spec that it
+    // began with, and would undo the change.
     const isJustMarked = has.site && this.#seenIn.site === undefined && this.#recordedSpec !== undefined
     if (isJustMarked && site.state.vms[vm]?.spec !== this.#recordedSpec)
       return this.feed({ kind: 'cancel', why: 'it was changed while the move began' })
@@ -274,7 +293,7 @@ export class Outbound {
         return this.feed({ kind: 'cancel', why })
       }
     }
-    // Later moves have taken its place in the log, while this host was cut off.
+    // Later moves have replaced this move's record in the log while this host was cut off.
     if (!has[scope] && this.#seenIn[scope] === generation[scope]) this.feed({ kind: 'superseded' })
   }
 
@@ -305,14 +324,16 @@ export class Outbound {
             () => ({ kind: 'stopped' }),
           )
         if (effect.action === 'send-memory') return this.#sendMemory()
-        // A QEMU that starts or ends would break the capture. The next tick asks again.
+        // The capture waits for running commands, because a QEMU that starts or exits would break it. The next tick
+        // retries.
         if (effect.action === 'update' && this.#commands > 0) return
         return this.#guest<CapturedDisk[]>(
           effect.action,
           (done) =>
             effect.action === 'update' ? vms.moving.captureRunning(vm, done) : vms.moving.capture(vm, done),
           (images) => {
-            // Their block lists are made while the destination fetches them. Inside a site they are seldom needed.
+            // The block lists of the new images are built while the destination fetches the images. A move inside a
+            // site seldom needs the lists.
             if (effect.action === 'update' && this.source.scope === 'mesh') this.#deps.whenIndexed(() => {})
             return { kind: 'captured', images: images.map(({ image, bytes }) => ({ image, bytes })) }
           },
@@ -340,7 +361,8 @@ export class Outbound {
             vm,
             epoch: this.source.epoch,
             why: why || 'cancelled',
-            // The mesh's log has decided the outcome of a move between sites.
+            // The mesh's log has already decided a move between sites, so the site's entry just names its current
+            // generation.
             ...(this.source.scope === 'mesh'
               ? onlyIn(agreement.site, generationOf(agreement.site.state))
               : this.#onlyGeneration()),
@@ -354,7 +376,7 @@ export class Outbound {
     }
   }
 
-  /** An action on the guest. If the VM is busy, the next tick tries again. */
+  /** Runs an action on the guest, and feeds its result to the state machine. If the VM is busy, the next tick retries. */
   #guest<T>(name: string, run: (done: Done<T>) => void, event: (value: T) => SourceEvent): void {
     this.#actions.run(name, (done) =>
       run((outcome) => {
@@ -370,7 +392,8 @@ export class Outbound {
     const images = imagesOf(seeds)
     const acknowledged: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
-    // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
+    // A move with a downtime limit makes no early offer. Only a guest that has not been offered can resume here at once
+    // when its pause exceeds the limit.
     const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
     const order = {
@@ -409,10 +432,11 @@ export class Outbound {
       return agreement.proposeMesh({ kind: 'move-intend', ...intent }, done)
     }
     if (step === 'mark') {
-      // Also between sites: after a restart this host may not have the mesh's entry yet.
+      // A changed spec goes into the site's log even for a move between sites, because after a restart this host may
+      // not have the mesh's entry yet.
       const changed = this.#recordedSpec !== spec && { spec }
       const mark = { m, vm, to, host, epoch, wanted, ...supportsNamed(agreement.site), ...changed }
-      // A move with a mark is resumed after a restart, so its terms have to be on disk first.
+      // A move that the site's log has marked is resumed after a restart, so its options must be on disk first.
       return vms.moving.note(this.#note(), (noted) =>
         noted.ok ? agreement.proposeSite({ kind: 'vm-move', ...mark }, done) : done(noted),
       )
@@ -438,14 +462,17 @@ export class Outbound {
     })
   }
 
-  /** A connected peer of the destination's site, preferably the destination itself. */
+  /** Returns a connected peer of the destination site, preferably the destination host itself. */
   #peerOfDestination(): PeerId | undefined {
     const { reaches, agreement } = this.#deps
     const peers = peersOfSite(agreement.mesh.state, this.#to.site)
     return peers.find((id) => id === this.#to.host && reaches(id)) ?? peers.find(reaches)
   }
 
-  /** Asks the log that decides the move to cancel it. Its answer is the outcome; without one the next tick asks again. */
+  /**
+   * Proposes the cancel to the log that decides the move. The log's answer is the move's outcome. Without an answer,
+   * the next tick retries.
+   */
   #cancel(): void {
     const { agreement } = this.#deps
     const { m, vm, epoch, scope, failure } = this.source
@@ -453,7 +480,8 @@ export class Outbound {
     this.#actions.run('cancel', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
-        // The site's log answers with the VM's epoch. Without one it has no such VM: it was taken, and has left or was deleted since.
+        // The site's log answers with the VM's epoch. An empty answer means that the log has no such VM: it was taken,
+        // and has left or was deleted since.
         const isGone = scope === 'site' && outcome.ok && (outcome.value ?? null) === null
         const isTaken = isGone || (!outcome.ok && outcome.failure.code === 'MOVE_TAKEN')
         this.#to.isUncertain = !outcome.ok && outcome.failure.code === 'UNCERTAIN'
@@ -467,12 +495,12 @@ export class Outbound {
     })
   }
 
-  /** Of the group whose log decides the move. */
+  /** Returns the generation of the group whose log decides the move. */
   #generation(): number {
     return generationOf(this.#deps.agreement[this.source.scope].state)
   }
 
-  /** The only generation in which the move can have been taken, for the log to check. */
+  /** Returns the only generation in which the move can have been taken, as a field that the log checks. */
   #onlyGeneration(): ReturnType<typeof onlyIn> {
     const { promisedIn = this.#generation(), scope } = this.source
     return onlyIn(this.#deps.agreement[scope], promisedIn)
@@ -490,6 +518,6 @@ const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<MoveOptions> = {}): Paus
   ...(pauseMsMax !== undefined && { pauseMsMax }),
 })
 
-/** Offers name their generation where every member of the group supports it. */
+/** Returns the flag by which offers name their generation, if every member of the group supports that. */
 const supportsNamed = ({ level }: { readonly level: number }): { named?: true } =>
   level >= MOVES_ACROSS_RECOVERIES ? { named: true } : {}

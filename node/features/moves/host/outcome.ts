@@ -1,4 +1,4 @@
-/** What the logs say about the end of a move, and what the files of this folder need of the rest of the peer. */
+/** Reads the outcome of a move from the logs, and defines what the files of this folder need from the rest of the peer. */
 import type { DiskState } from '../../../../protocols/disk-state.ts'
 import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs, compareHomes } from '../../../../protocols/epoch.ts'
@@ -29,7 +29,7 @@ export type Dependencies = {
   readonly wallTime: (ms: number) => WallTime
   readonly agreement: Agreement
   readonly rpc: Rpc
-  /** Whether this host names signers, and which peers its site has not accepted. */
+  /** Tells whether this host has signers configured, and which peers its site has not accepted. */
   readonly border: { readonly isClosed: boolean; disowns(peer: PeerId): boolean }
   readonly vms: Vms
   readonly jobs: Jobs
@@ -37,40 +37,47 @@ export type Dependencies = {
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly pull: Pull
-  /** The name of the site for whose budget bulk data to that peer has to wait. */
+  /** Returns the name of the site whose used-up traffic budget blocks bulk data to a peer, if there is one. */
   readonly spentOn: (peer: PeerId) => string | undefined
-  /** Whether a rule of this host limits bulk to or from that peer, at any hour. */
+  /** Returns whether a bandwidth rule of this host limits bulk data to or from a peer, at any time of day. */
   readonly isCapped: (peer: PeerId) => boolean
   readonly speeds: {
     from(peer: PeerId, done: (bytesPerSecond: number | undefined) => void, doubtedBelow: number): void
   }
-  /** The disks of a point of the VM that both this host and the destination have: that host, or another site. */
+  /**
+   * Returns the disks of a recovery point of the VM that both this host and the destination have. The destination is
+   * the host `to.host`, or the whole site for a move between sites.
+   */
   readonly sharedDisks: (
     vm: VmId,
     to: { readonly site: string; readonly host: PeerId },
   ) => DiskState | undefined
   /** Computes the ids of the chunks in this host's newest point of the VM, so that a download finds them here. */
   readonly resolveNewestPoint: (vm: VmId) => Routine<unknown>
-  /** Whether the disk of this host has damaged a chunk of the image. */
+  /** Returns whether this host's disk has damaged a chunk of the image. */
   readonly isDamaged: (image: ImageId) => boolean
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
-  /** `done` when new images have their block lists, or that takes too long. */
+  /** Calls `done` when the block lists of new images are built, or after a timeout. */
   readonly whenIndexed: (done: () => void) => void
   readonly events: Events
-  /** Why a grant or promise on disk may be outdated: the data folder was replaced. */
+  /** Returns why a VM's grant or promise on disk may be outdated, which is the case after the data folder was replaced. */
   readonly whyUnconfirmed: (vm: VmId) => string | undefined
-  /** Why this peer may act on no VM yet: its data folder was replaced, and its groups are not heard yet. */
+  /**
+   * Returns why this peer must not act on any VM yet: its data folder was replaced, and it has not caught up with its
+   * groups.
+   */
   readonly whyCatchingUp: () => string | undefined
-  /** Whether a peer is connected, or would be on demand. */
+  /** Returns whether a peer is connected, or can be connected on demand. */
   readonly reaches: (peer: PeerId) => boolean
-  /** Ends once this peer has applied everything that the group committed before the call. */
+  /** Waits until this peer has applied everything that the group committed before the call. */
   readonly catchUp: (group: 'mesh' | 'site') => Routine
 }
 
 /**
- * How move `m` of a VM ended, or undefined while it has not. The mesh's log decides a move between sites, the site's log one
- * within the site. The mesh keeps only the newest move of a VM; that an older one was taken follows from the VM's newer home.
+ * Returns how move `m` of a VM has ended, or `undefined` while it is open. The mesh's log decides a move between sites,
+ * and the site's log decides a move within the site. The mesh keeps only the newest move of a VM, so an older move
+ * counts as taken if the VM has a newer home.
  */
 export function outcomeOf(
   { agreement, self, vms }: Dependencies,
@@ -84,22 +91,25 @@ export function outcomeOf(
   if (record?.ended?.m === m) return record.ended.how
   const promise = vms.promiseOf(vm)
   if (promise?.m === m) {
-    // The group was recovered from before the take, and the destination has presented its grant since.
+    // A newer epoch on another host proves the take: a recovery has lost the `take` entry, and the destination has
+    // presented its grant since.
     const isNewer = record !== undefined && compareEpochs(record.epoch, promise.epoch) > 0
     if (isNewer && record.host !== self) return 'taken'
-    // The destination has deleted the VM since. Without its record this would look like a VM that never moved.
+    // A deletion under a newer epoch proves the take too. Otherwise the VM, which has no record, would look as if it
+    // had never moved.
     const deleted = deletedUnder(agreement.site.state, vm)
     if (deleted !== undefined && compareEpochs(deleted, promise.epoch) > 0) return 'taken'
   }
   const home = homes[vm]
-  // Only the source can conclude this. A destination that was cut off may have missed the cancel of m, and a later move.
+  // Only the source may infer a take from a newer home. A destination that was cut off may have missed both the cancel
+  // of `m` and a later move.
   const isSource = record?.move?.m === m && record.host === self
   return isSource && home !== undefined && compareHomes(home.epoch, record.epoch) > 0 ? 'taken' : undefined
 }
 
 /**
- * The command that raises the epoch of a VM's record to that of a home which a forced cancel gave back to this site; undefined when
- * none is needed.
+ * Returns the command that raises a VM's epoch in the site's log, after a forced cancel has given the VM back to this
+ * site under a higher epoch. Returns `undefined` if no command is needed.
  */
 export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteCommand | undefined {
   const home = agreement.mesh.state.homes[vm]
@@ -108,11 +118,11 @@ export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteC
   return compareHomes(home.epoch, record.epoch) > 0 ? { kind: 'vm-raise', vm, epoch: home.epoch } : undefined
 }
 
-/** `site/name` of a host, for people. */
+/** Returns a host's name as `site/name`, for messages to operators. */
 export const nameOf = ({ agreement }: Dependencies, peer: PeerId): string =>
   fullName(agreement.mesh.state, peer) ?? peer
 
-/** Ends once this peer has applied all that the mesh and its site had committed. It tries both logs before it fails. */
+/** Waits until this peer has applied all that the mesh and its site had committed. It tries both logs before it fails. */
 export function* catchUpWithBoth({ catchUp }: Dependencies): Routine {
   const mesh = yield* attempt(catchUp('mesh'))
   yield* catchUp('site')

@@ -1,4 +1,7 @@
-/** What an operator can type when a VM cannot move: one row for each reason that a site or a host refuses it with. */
+/**
+ * Suggests the command that an operator can type when a VM cannot move. The table has one row for each reason for which
+ * a site or a host refuses a VM.
+ */
 import { howToGetVlans } from '../../../vm/vlans.ts'
 import type { Failure } from '../../../../protocols/errors.ts'
 import { type Phrase, spelled, type Words } from '../../../../protocols/phrases.ts'
@@ -10,7 +13,7 @@ type Asked = { readonly vm: string; readonly host: string }
 type Say = Phrase['say']
 type Rows = { readonly [K in Say]?: (reason: Extract<Phrase, { say: K }>, asked: Asked) => string }
 
-/** The VMs that hold the room. */
+/** Returns the command that lists the VMs that use up the host's capacity. */
 const vmsThere = (_: unknown, { host }: Asked): string => `godwit vm list --filter host=${host}`
 const withoutLabel = ({ key }: { readonly key: string }, { vm }: Asked): string =>
   `godwit vm set ${vm} --label ${key}-`
@@ -55,7 +58,10 @@ export const REMEDIES: Rows = {
 
 type Reason = { readonly host: string; readonly why: Words }
 
-/** Sentences that name their own remedy. They are no phrases, because older peers have to show them. */
+/**
+ * Matches the reasons that already name their remedy. They are plain text and not `Phrase` codes, because peers of
+ * older releases must be able to show them.
+ */
 const HAS_REMEDY = /install the package|--require/
 
 function nextFor(vm: string, { host, why }: Reason): { next?: string } {
@@ -70,7 +76,7 @@ export function whyPinned(vm: { readonly name: string; readonly spec: string }):
   return specOf(vm).policy === 'pinned' ? refusedPinned(vm.name) : undefined
 }
 
-/** The failure of a move that its destination refuses: the site as a whole, or the host that was chosen. */
+/** Builds the failure of a move that the destination site, or its chosen host, refuses. */
 export const refusedMove = (vm: string, reason: Reason): Failure => ({
   code: 'MOVE_REFUSED',
   vm,
@@ -78,11 +84,14 @@ export const refusedMove = (vm: string, reason: Reason): Failure => ({
   ...nextFor(vm, reason),
 })
 
-/** A full disk at the source of a move, with whose it is and why that matters. A path that names a peer is that of the leader. */
+/**
+ * Adds the VM and the source host to a DISK_FULL failure, so that the message can say whose disk is full and why that
+ * matters. A path that names a peer belongs to the leader, and such a failure stays unchanged.
+ */
 export const atSource = (failure: Failure, vm: string, host: string): Failure =>
   failure.code === 'DISK_FULL' && !failure.path.includes(':') ? { ...failure, vm, host } : failure
 
-/** The failure of a move for which none of these hosts can be chosen. */
+/** Builds the failure of a move for which none of these hosts can be chosen. */
 export function noHostFor(vm: string, reasons: readonly Reason[]): Failure {
   const [first] = reasons
   if (first !== undefined) return { code: 'NO_HOST', vm, reasons: [...reasons], ...nextFor(vm, first) }

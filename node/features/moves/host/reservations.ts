@@ -21,7 +21,10 @@ import { withDiskSize } from '../../../state/quotas.ts'
 import { whyResting } from '../../../state/sleep.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 
-/** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
+/**
+ * The time after which a reservation lapses if the mesh's log does not show its move. Either the source has not
+ * committed its intent, or this site is cut off from the mesh's log.
+ */
 const RESERVATION_MS = 10 * 60_000
 const REASONS_MAX = 64
 
@@ -35,14 +38,14 @@ export const RESERVATION_EXPIRY: Loop<{ moves: { reservations: Reservations } }>
 
 export class Reservations {
   readonly #deps: Dependencies
-  /** When this leader first saw each reservation, by move. */
+  /** The time at which this leader first saw each reservation, keyed by move id. */
   readonly #seenMs = new Map<string, number>()
 
   constructor(deps: Dependencies) {
     this.#deps = deps
   }
 
-  /** At the site's leader. */
+  /** Chooses a host for an incoming VM, and reserves its name and capacity. Runs at the site's leader. */
   *reserve(params: Params<'move.reserve'>): Routine<{ host: PeerId }> {
     const { agreement } = this.#deps
     const { m, vm, name, spec, epoch } = params
@@ -64,7 +67,7 @@ export class Reservations {
     return { host }
   }
 
-  /** The moves that have a reservation, or had one at the last look. */
+  /** Returns the ids of the moves that have a reservation, or had one at the last check. */
   watched(): string[] {
     const { agreement, whyCatchingUp } = this.#deps
     if (whyCatchingUp() !== undefined) return []
@@ -91,7 +94,7 @@ export class Reservations {
     if (agreement.mesh.state.moves[vm]?.m !== m) yield* proposeSite(this.#deps, unreserve)
   }
 
-  /** At the destination of a move: reserves again what has lapsed. */
+  /** Renews a move's reservation if it has lapsed. Runs at the destination host. */
   *renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes' | 'diskMiB'>): Routine {
     const { agreement, self } = this.#deps
     const held = agreement.site.state.reservations[params.vm]

@@ -1,13 +1,16 @@
-/** A VM whose spec was changed while its guest ran has two: that of its next start, and that of the machine which a live move takes. */
+/**
+ * Handles the two specs of a VM that was changed while its guest ran: the spec for its next start, and the spec of the
+ * running machine, which a live move transfers.
+ */
 import { asRunning, changedKeys } from '../../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { type BridgeMap, withBridges } from './bridge-map.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
 
 /**
- * @param spec Of the next start, with the destination's bridges.
- * @param started With which the guest was started, if one runs.
- * @returns That of the machine, with the destination's bridges; undefined when no change waits.
+ * Returns the spec of the running machine with the destination's bridges, or `undefined` if no change is pending.
+ * @param spec The spec for the next start, with the destination's bridges.
+ * @param started The spec with which the guest was started, if it runs.
  */
 export function runningSpec(
   spec: string,
@@ -24,11 +27,14 @@ export function runningSpec(
     : writeSpec(running)
 }
 
-/** Why no host can take it while it runs. Both specs count, because the guest may restart during its move. */
+/** Returns why a VM cannot move live to any host. Both specs are checked, because the guest may restart during its move. */
 export const whyNeverLive = (spec: string, started = spec): string | undefined =>
   limitOf(specOf({ spec: started }), 'live move') ?? limitOf(specOf({ spec }), 'live move')
 
-/** The spec by which the destination finds room: enough for the machine that runs, and for the next one. */
+/**
+ * Returns the spec for which the destination reserves capacity. It has enough CPUs and memory for both the running
+ * machine and the next start.
+ */
 export function roomiest(spec: string, running: string | undefined): string {
   if (running === undefined) return spec
   const [next, now] = [specOf({ spec }), specOf({ spec: running })]

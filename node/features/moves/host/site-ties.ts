@@ -1,8 +1,9 @@
 /**
- * Keeps the mesh's log informed of this site's VMs that are `apart` or `together` by site. At the site's leader.
+ * Keeps the mesh's log informed of this site's VMs that are `apart` or `together` by site. Runs at the site's leader.
  *
- * Invariant: a command gives a VM such a hard rule only after the mesh's log has it, so a site that is cut off adds no member.
- * Everything else follows later: deletions, soft rules, commands that failed halfway, and entries that a recovery has lost.
+ * Invariant: a command gives a VM such a hard rule only after the mesh's log has it, so a site that is cut off adds no
+ * VM to such a group. Everything else follows later: deletions, soft rules, commands that failed halfway, and entries
+ * that a recovery has lost.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { PLACEMENT } from '../../../../protocols/features.ts'
@@ -24,7 +25,7 @@ export const SITE_TIES: Loop<{ moves: { siteTies: SiteTies } }> = {
   on: 'site-leader',
   due: ({ moves }) => moves.siteTies.isDue(),
   delayMs: 0,
-  // The mesh's log may be out of reach for hours.
+  // The retry is slow, because the mesh's log may be unreachable for hours.
   retryMs: 10_000,
   *run({ moves }) {
     yield* moves.siteTies.correct()
@@ -34,16 +35,19 @@ export const SITE_TIES: Loop<{ moves: { siteTies: SiteTies } }> = {
 
 export class SiteTies {
   readonly #deps: Dependencies
-  /** VMs whose command is between the two logs. */
+  /** The VMs whose new rules are being written to the mesh's log, and are not in the site's log yet. */
   readonly #joining = new Set<VmId>()
-  /** How far the logs were applied when they last agreed. */
+  /** The applied indexes of both logs at the last time that their rules matched. */
   #agreedAt = ''
 
   constructor(deps: Dependencies) {
     this.#deps = deps
   }
 
-  /** Runs `commit`, which writes the spec to the site's log, once the mesh's log has its hard rules by site. */
+  /**
+   * Commits a VM's new hard site-level rules to the mesh's log, and then runs `commit`, which writes the spec to the
+   * site's log.
+   */
   *join<T>(vm: Vm, commit: Routine<T>): Routine<T> {
     const { agreement } = this.#deps
     const { id, name } = vm
@@ -66,7 +70,10 @@ export class SiteTies {
     }
   }
 
-  /** It stays due while a VM joins, because a command that fails halfway ends without a change. */
+  /**
+   * Returns whether the mesh's log may need a correction. That stays true during a `join`, because a command that fails
+   * halfway causes no log change that would wake the loop.
+   */
   isDue(): boolean {
     const { mesh, site } = this.#deps.agreement
     if (mesh.level < PLACEMENT || this.#deps.whyCatchingUp() !== undefined) return false
@@ -77,7 +84,7 @@ export class SiteTies {
 
   *correct(): Routine {
     if (this.#correction() === undefined) return
-    // A new leader may not have applied the VM that the last one created.
+    // A new leader catches up first, because it may not have applied a VM that the previous leader created.
     yield* this.#deps.catchUp('site')
     const command = this.#correction()
     if (command !== undefined) yield* proposeMesh(this.#deps, command)

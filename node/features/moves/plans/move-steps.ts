@@ -1,4 +1,7 @@
-/** Moves as the steps of a plan: `vm move web db`, `peer drain --move-vms`. Each VM moves after those that it depends on. */
+/**
+ * Runs moves as the steps of a plan, for `vm move web db` and `peer drain --move-vms`. Each VM moves after the VMs that
+ * it depends on.
+ */
 import { refusedPinned } from '../../../../migration/move/mode.ts'
 import type { Code } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -16,13 +19,13 @@ export type Moves = Params<'vm.move-batch'> & {
   readonly drains?: { readonly id: PeerId; readonly name: string }
 }
 
-/** The move starts then, without a forecast. */
+/** The timeout of a step's forecast. After it, the move starts without a forecast. */
 const FORECAST_MS = 15_000
-/** Until the job exists: both ends check the move first. */
+/** The timeout for creating a move's job, which includes the checks at both hosts. */
 const START_MS = 30_000
-/** Fewer requests than a peer takes from another at once. */
+/** The number of parallel `vm.show` requests. It is below the number that a peer accepts from another peer at once. */
 const SHOWN_AT_ONCE = 8
-/** VMs in the subject of a job. */
+/** The most VMs that are named in the subject of a job. */
 const NAMED_MAX = 3
 
 export const SITE_UNREACHABLE = 'no peer of that site is connected'
@@ -38,7 +41,7 @@ const PASSING: ReadonlySet<string> = new Set<Code>([
   'PROPOSAL_DROPPED',
 ])
 
-/** VMs that depend on each other keep their order. */
+/** Sorts VMs so that each comes after the VMs that it depends on. Otherwise the given order is kept. */
 export function inMoveOrder<T extends Movable>(vms: readonly T[]): T[] {
   const ordered = new Set<T>()
   const seen = new Set<T>()
@@ -52,7 +55,10 @@ export function inMoveOrder<T extends Movable>(vms: readonly T[]): T[] {
   return [...ordered]
 }
 
-/** A VM that is not found gets a step that has failed. `sites` names the sites of the other VMs. */
+/**
+ * Drafts a plan that moves the named VMs. A VM that is not found gets a failed step. `sites` lists the sites of the VMs
+ * that were found.
+ */
 export function* draftMoves(
   rpc: Asker,
   { drains, isEager, names, ...terms }: Moves,
@@ -82,7 +88,7 @@ export function* draftMoves(
     subject: drains?.name ?? `${named.join(', ')}${more}`,
     terms: JSON.stringify(terms),
     isEager,
-    // All start together, or all wake at the same hour.
+    // The cutovers need a strict order if all moves start together, or all wait for the same window.
     isStrict: isEager || terms.window !== undefined || terms.cheapestHours !== undefined,
     isForeign: false,
     ...(drains && { drains: drains.id }),
@@ -98,7 +104,7 @@ export const MOVE: StepKind = {
     if (plan.drains !== undefined && vm.hostId !== plan.drains) return undefined
     const why = limitOf(spec, 'move')
     if (why !== undefined) refuse({ code: 'MOVE_REFUSED', vm: vm.name, why })
-    // A host of an earlier version would move it.
+    // A pinned VM is refused here, because a host of an older release would move it.
     if (spec.policy === 'pinned') refuse(refusedPinned(vm.name))
     return vm.hostId
   },
@@ -125,7 +131,10 @@ export const MOVE: StepKind = {
   isPassing: ({ code, error }) => PASSING.has(code) || error.endsWith(SITE_UNREACHABLE),
 }
 
-/** A drain has to empty its host, so it takes any other if the planned one refuses. */
+/**
+ * Makes a request with the step's planned destination. A drain must empty its host, so it falls back to any other host
+ * if the planned host refuses.
+ */
 function* toDestination<T>(scene: Scene, request: (to: string) => Routine<T>): Routine<T> {
   const { to } = paramsOf(scene)
   const planned = scene.step.planned?.to
@@ -139,7 +148,7 @@ const paramsOf = ({ plan, step }: Scene): Params<'vm.forecast'> => ({
   name: step.subject,
 })
 
-/** A step keeps about a kilobyte of it. */
+/** Shortens a forecast, because a step stores only about a kilobyte of it. */
 const brief = ({ choice, ...forecast }: Answer<'vm.forecast'>): Answer<'vm.forecast'> => ({
   ...forecast,
   ...(choice && { choice: { offers: choice.offers.slice(0, 2), refusals: choice.refusals.slice(0, 1) } }),

@@ -1,35 +1,42 @@
 /**
- * Which step of a plan may start. Steps start in their order, and the next one as soon as it slows down none that runs. A step that
- * waits, for its hours or for a peer, takes no room.
+ * Decides which steps of a plan may start. Steps start in their order, each as soon as it would not slow down the
+ * running steps. A step that waits for its window or for a peer does not count as running.
  *
- * Invariant: a step starts after those that it needs, and gets their jobs, so that its peer lets them take effect first.
+ * Invariant: a step starts after the steps that it needs. It gets their job ids, so that its peer lets those jobs take
+ * effect first.
  */
 import { MOVES_AHEAD_MAX } from '../../../../protocols/limits.ts'
 import { isOver, type Plan, type Step } from '../../../state/plans.ts'
 
-/** What the peer that carries out a plan has seen of a step. Another peer finds it out again. */
+/** The observations about a step that the peer running the plan keeps in memory. A new leader makes them again. */
 export type Seen = {
-  /** Its job waits for its hours or its turn. */
+  /** Whether the step's job is waiting for its cutover window or its turn. */
   readonly isWaiting: boolean
-  /** A peer that it needs has been away for a while. */
+  /** Whether a peer that the step needs has been unreachable for a while. */
   readonly isStuck: boolean
-  /** How many steps like it fit side by side, once that is measured. */
+  /** The number of similar steps that can run in parallel, once that is measured. */
   readonly atOnce: number | undefined
 }
 
 export type Action =
-  /** Finds `atOnce`. It uses the link, so it waits until that is not full. */
+  /**
+   * Measures how many such steps can run in parallel (`atOnce`). Measuring uses the link, so it waits until the link
+   * has spare capacity.
+   */
   | 'measure'
-  /** Fixes its job's id and its peer in the log. */
+  /** Commits the step's job id and its peer to the log. */
   | 'assign'
-  /** Asks that peer for its job, until it answers. */
+  /** Asks the step's peer to start the job, and retries until the peer answers. */
   | 'start'
   | 'follow'
 
-/** Shares are fractions. */
+/**
+ * The capacity that the running steps share. It is slightly above 1 to allow for rounding errors in the sum of their
+ * shares.
+ */
 const WHOLE = 1.001
 
-/** What to do now, by the index of the step. */
+/** Returns the next action for each step that has one, keyed by the step's index. */
 export function nextActions(plan: Plan, seen: readonly Seen[]): Map<number, Action> {
   const begun = plan.steps.flatMap(({ atOnce = Infinity, state }, at) => {
     if (state !== 'asked' && state !== 'running') return []
@@ -37,7 +44,7 @@ export function nextActions(plan: Plan, seen: readonly Seen[]): Map<number, Acti
   })
   const room = begun.length < MOVES_AHEAD_MAX ? WHOLE - begun.reduce((sum, share) => sum + share, 0) : 0
   const actions = new Map<number, Action>()
-  /** Steps without a job that others may pass. */
+  /** The indexes of the steps that have no job yet and that later steps may overtake. */
   const passed = new Set<number>()
   let isTurnTaken = false
   for (const [at, step] of plan.steps.entries()) {
@@ -56,7 +63,10 @@ export function nextActions(plan: Plan, seen: readonly Seen[]): Map<number, Acti
   return actions
 }
 
-/** The planner's steps fit once those before them are done, so a rebalancing takes one at a time. */
+/**
+ * Returns whether a planner's step must still wait for earlier steps. Each step fits only once its predecessors are
+ * done, so a rebalancing runs one step at a time.
+ */
 const isEarly = ({ kind, steps }: Plan, { planned }: Step, at: number): boolean =>
   planned !== undefined &&
   steps.some(
@@ -64,7 +74,7 @@ const isEarly = ({ kind, steps }: Plan, { planned }: Step, at: number): boolean 
       earlier < at && !isOver(each) && (kind === 'rebalance' || planned.awaits.includes(earlier)),
   )
 
-/** Why a step whose turn has come is dropped, if one that it awaits has not succeeded. */
+/** Returns why a step is dropped when its turn comes, if a step that it waits for has not succeeded. */
 export function whyInVain({ steps }: Plan, at: number): string | undefined {
   const lacking = steps[at]?.planned?.awaits
     .map((earlier) => steps[earlier])
@@ -72,7 +82,7 @@ export function whyInVain({ steps }: Plan, at: number): string | undefined {
   return lacking && `it needs the ${lacking.kind} of ${lacking.name}, which did not succeed`
 }
 
-/** The jobs that take effect before that of step `at`. */
+/** Returns the ids of the jobs that must take effect before the job of step `at`. */
 export const jobsAhead = (plan: Plan, at: number): string[] =>
   plan.steps
     .slice(0, at)

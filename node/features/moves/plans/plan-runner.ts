@@ -1,9 +1,9 @@
 /**
- * Carries out plans: performs what plan-rule.ts decides, and commits each change of a step. The leader of a site runs it on the site's
- * log. Where that cannot keep plans, the command runs it on a plan in its memory.
+ * Carries out plans: performs what plan-rule.ts decides, and commits each change of a step. The leader of a site runs
+ * it on the site's log. If that log cannot store plans, the command line runs it on a plan in memory.
  *
- * Invariant: no step runs twice. Its job id and its peer are committed before that peer is asked, and a peer starts an id only once. So a
- * new leader repeats the request, and needs nothing that the old one had in memory.
+ * Invariant: no step runs twice. Its job id and its peer are committed before that peer is asked, and a peer starts an
+ * id only once. So a new leader repeats the request, and needs nothing that the old one had in memory.
  */
 import type { Failure } from '../../../../protocols/errors.ts'
 import { STEP_TEXT_MAX } from '../../../../protocols/limits.ts'
@@ -19,19 +19,28 @@ import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
 import { type Asker, type Measured, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
 import { SLEEP_STEPS } from './sleep-steps.ts'
 
-/** A new kind needs a feature level: every possible leader has to know it. */
+/** The kinds of steps. Adding a kind needs a new feature level, because every possible leader must know the kind. */
 const KINDS: Readonly<Record<string, StepKind>> = { move: MOVE, ...SLEEP_STEPS }
 
-/** A peer restarts within this time. Later, steps that do not need its step go ahead. */
+/**
+ * The time after which a step with an unreachable peer may be overtaken by steps that do not need it. A peer restarts
+ * within this time.
+ */
 const STUCK_MS = 15_000
-/** Between two looks at a job. */
+/** The interval at which a step's job is polled. */
 const FOLLOW_MS = 200
-/** Between two requests to a peer that is away. */
+/** The interval between two requests to an unreachable peer. */
 const RETRY_MS = 2_000
 
-/** A job that fails within this time was still committing its first log entries. After those, a job waits for unreachable peers. */
+/**
+ * A job that fails within this time may be retried, because it was still committing its first log entries. After those
+ * entries, a job itself waits for unreachable peers.
+ */
 const EARLY_MS = 30_000
-/** For such jobs. Each follows a forecast or a check that has succeeded, so more would mean a fault that does not pass. */
+/**
+ * The most retries of a job that fails within EARLY_MS. Each retry follows a successful forecast or check, so more
+ * failures would mean a lasting fault.
+ */
 const RETRIES_MAX = 3
 
 type Dependencies = {
@@ -39,27 +48,27 @@ type Dependencies = {
   readonly newId: () => string
   readonly rpcFor: (plan: Plan) => Asker
   readonly commit: (change: Omit<StepChange, 'atMs'>) => Routine | void
-  /** Why a step that has not begun is not wanted any more. */
+  /** Returns why a step that has not begun is not wanted any more. */
   readonly whyDropped?: (plan: Plan, at: number) => string | undefined
-  /** How long a step waits for a peer that is away. */
+  /** The longest time that a step waits for an unreachable peer. */
   readonly timeoutMs: number
 }
 
-/** What is known of a step besides the log. */
+/** The state of a step that is kept in memory and not in the log. */
 type Memory = {
   isBusy: boolean
   isWaiting: boolean
   measured?: Measured | undefined
-  /** Since when its requests fail. */
+  /** The time since which the step's requests have been failing. */
   silentMs?: number | undefined
-  /** When the next request is due. */
+  /** The time at which the next request is due. */
   dueMs?: number
 }
 
-/** One action on one step. */
+/** The context of one action on one step. */
 type Turn = Scene & Pick<Dependencies, 'newId'> & { readonly at: number; readonly memory: Memory }
 
-/** What an action has the log change in its step, if anything. */
+/** The change to a step that an action wants committed to the log, if any. */
 type Change = Partial<StepChange['to']> | undefined
 
 export class PlanRunner {
@@ -70,7 +79,7 @@ export class PlanRunner {
     this.#deps = deps
   }
 
-  /** Called a few times a second with the plans that have not ended. */
+  /** Starts the actions that are due. It is called a few times a second with the plans that have not ended. */
   advance(plans: readonly Plan[]): void {
     const nowMs = this.#deps.runner.nowMs()
     const known = this.#memories
@@ -143,7 +152,8 @@ export class PlanRunner {
 function* measureOrAssign(action: 'measure' | 'assign', turn: Turn, kind: StepKind): Routine<Change> {
   const { memory, plan, step } = turn
   const located = kind.locate ? yield* attempt(kind.locate(turn)) : ok(step.subject)
-  // A cancel may have ended the plan meanwhile, which drops its terms.
+  // A cancel may have ended the plan meanwhile, and an ended plan has lost the options (`terms`) that the next calls
+  // need.
   if (plan.endedMs !== undefined) return undefined
   const peer = must(located)
   if (peer === undefined) return { state: 'done' }
@@ -175,13 +185,13 @@ function* follow(turn: Turn, kind: StepKind): Routine<Change> {
   }
   if (isOver({ state })) return { state, hasJob: true, code, error: error.slice(0, STEP_TEXT_MAX) }
   if (!plan.isCancelled) return undefined
-  // The next look shows what has come of the cancel.
+  // The result of the cancel is ignored, because the next poll shows it.
   const order = { name, force: false }
   yield* attempt(kind.isLogged ? askHere(turn, 'job.cancel', order) : ask(turn, peer, 'job.cancel', order))
   return undefined
 }
 
-/** Returns undefined if the job of the step was never started. */
+/** Returns the step's job, or `undefined` if the job was never started. */
 function* showJob(turn: Turn, { isLogged }: StepKind): Routine<JobView | undefined> {
   const { plan, step } = turn
   const { job: name, peer = '' } = step
@@ -189,10 +199,12 @@ function* showJob(turn: Turn, { isLogged }: StepKind): Routine<JobView | undefin
     isLogged ? askHere(turn, 'job.show', { name }) : ask(turn, peer, 'job.show', { name }),
   )
   if (shown.ok && shown.value.recorded !== true) return shown.value
-  // Where this peer asks itself, it also asks the others, and some may not answer.
+  // JOB_UNWATCHED also counts as missing. When this peer asks itself, it asks all other peers too, and some of them may
+  // not answer.
   const isMissing = !shown.ok && ['NOT_FOUND', 'JOB_UNWATCHED'].includes(shown.failure.code)
   if (isMissing && step.state === 'asked') return undefined
-  // The logs may have the end of the job, but not that of its checks.
+  // The logs may show how the job has ended, but not the result of its guest checks. So they are used only for a plan
+  // without checks.
   const logged = yield* attempt(askHere(turn, 'job.show', { name }))
   if (logged.ok && isOver(logged.value) && !('checks' in JSON.parse(plan.terms || '{}'))) return logged.value
   const meanwhile = `the ${step.kind} of ${step.name} may go on when it is back`

@@ -1,8 +1,8 @@
 /**
- * Plans on a peer: stores a new one in a site's log, and carries out those of its own site while it leads.
+ * Stores new plans in a site's log, and runs the plans of this site while this peer is its leader.
  *
- * A plan belongs to the site of its VMs, which finishes it also when it is cut off. One with VMs of several sites belongs to the site
- * where it was typed.
+ * A plan belongs to the site of its VMs, which finishes the plan even when it is cut off. A plan with VMs of several
+ * sites belongs to the site where the command was typed.
  */
 import { parseJson } from '../../../../protocols/ask/answers.ts'
 import { needsInvitation } from '../../../toolkit/invitations.ts'
@@ -33,17 +33,20 @@ import { catchUp, proposeSite, tryToCatchUp } from '../../../toolkit/logs.ts'
 import { isResting } from '../../../state/sleep.ts'
 import type { Context, Handlers } from '../context.ts'
 
-/** Between two looks at the jobs of a plan. */
+/** The interval at which the jobs of a plan are polled. */
 const LOOK_MS = 250
-/** As long as a move waits for its link. */
+/** The time that a step waits for an unreachable peer. It equals the time that a move waits for its link. */
 const AWAY_MS = 30 * 60_000
 
-/** The command then carries the plan out itself. */
+/** The failure for a plan that no log can store. The command line then runs the plan itself. */
 const NOT_KEPT: Failure = { code: 'UNSUPPORTED', what: 'a plan of this size, or with an older peer,' }
 
 const leading = memory((): { plans?: PlanRunner } => ({}))
 
-/** A step that fails shows in the job of its plan. */
+/**
+ * The loop that runs the steps of open plans. A failed step is reported in its plan's job, and not as a failure of the
+ * loop.
+ */
 export const PLAN_STEPS: Loop<Context> = {
   name: 'plan-steps',
   on: 'site-leader',
@@ -76,7 +79,10 @@ export const OBSOLETE_PLANS: Loop<Context> = {
 export const openPlans = ({ agreement }: Context): Plan[] =>
   Object.values(agreement.site.state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
 
-/** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain, and so does a sleep that is undone. */
+/**
+ * Returns whether a plan must be cancelled. A plan of an earlier generation is obsolete, because a recovered log may
+ * have lost which steps are done. A drain is obsolete after `peer drain --undo`, or after the host's sleep is undone.
+ */
 function isObsolete(context: Context, { drains, generation }: Plan): boolean {
   const { mesh, site } = context.agreement
   return (
@@ -118,7 +124,7 @@ export function* planMoves(context: Context, moves: Moves): Routine<{ job: strin
 }
 
 export const JOB_PLANS = {
-  /** For a peer of another site. */
+  /** Stores a plan that a peer of another site has drafted. */
   'plan.store': (context, { params }) =>
     store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }),
 
@@ -135,14 +141,17 @@ export function* store(context: Context, draft: PlanDraft): Routine<{ job: strin
   const plan = fits(context, placed) ? placed : draft
   if (context.agreement.site.level < PLANS || !fits(context, plan)) refuse(NOT_KEPT)
   const same = openPlans(context).find(({ drains }) => drains !== undefined && drains === plan.drains)
-  // The command was typed again, as after a closed terminal.
+  // The same command was typed again, for example after a terminal was closed, so it gets the running plan.
   if (same?.terms === plan.terms && !same.isCancelled) return { job: same.id }
   if (same !== undefined) refuse({ code: 'BUSY', vm: plan.subject, by: `drain ${same.id}` })
   yield* namingJob(plan, commit(context, plan.id, { kind: 'plan-start', plan, atMs: wallMs(context) }))
   return { job: plan.id }
 }
 
-/** Ends once this peer's copy of the log has the entry. The peer whose entry ends a plan reports that. */
+/**
+ * Commits a change to a plan, and waits until this peer's copy of the log has it. The peer whose entry ends the plan
+ * records the end in its journal.
+ */
 function* commit(context: Context, id: string, command: SiteCommand): Routine {
   const { agreement, ports } = context
   const ended = (): JobView | undefined =>
@@ -175,7 +184,10 @@ function fits(context: Context, plan: PlanDraft): boolean {
   }
 }
 
-/** Requests of a plan from another site reach every host as passed on, also this one. */
+/**
+ * Returns an RPC client for a plan from another site. Every host, including this one, treats its requests as forwarded
+ * requests when it checks their rights.
+ */
 const passingOn = (context: Context): Asker => ({
   callLocal: (method, params, done) => context.rpc.callLocal(method, params, done),
   call(peer, method, params, done, options) {
@@ -186,7 +198,11 @@ const passingOn = (context: Context): Asker => ({
   },
 })
 
-/** Whether a step enters a site by invitation. Only the command can sign it, or has the role. `from`: the names of the sites of the VMs. */
+/**
+ * Returns whether a step needs a signature or an invitation at some site. Only the operator's command can sign such a
+ * step or has the needed role.
+ * @param from The names of the VMs' sites.
+ */
 function crossesBorder(context: Context, from: readonly string[], to: string): boolean {
   const { state } = context.agreement.mesh
   const target = findTarget(context, to)
@@ -200,7 +216,7 @@ function crossesBorder(context: Context, from: readonly string[], to: string): b
   })
 }
 
-/** `to`: a peer, a site, or auto for `home`. */
+/** Returns whether the destination's site is reachable. `to` names a peer or a site, or is `auto` for the site `home`. */
 function isReachable(context: Context, to: string, home: string): boolean {
   const target = findTarget(context, to)
   const site = to === 'auto' ? home : target.ok && target.value.site

@@ -1,4 +1,7 @@
-/** Sleeps and wakes as the steps of a plan. Their jobs are in the site's log, so the peer that carries the plan out follows them itself. */
+/**
+ * Runs the sleeping and waking of hosts as steps of a plan. These jobs are in the site's log, so the peer that runs the
+ * plan follows them locally.
+ */
 import { askHere } from '../../../toolkit/ask.ts'
 import { MOVE } from './move-steps.ts'
 import type { StepKind } from './step-kind.ts'
