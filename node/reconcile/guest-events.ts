@@ -1,4 +1,4 @@
-/** Applies what a driver reports of a guest to its VM on this host, and records the events for operators. */
+/** Applies a driver's events about a guest to the local state of its VM, and records the events for operators. */
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
@@ -9,12 +9,12 @@ import { type LocalVm, named, pauseOf } from './local-vm.ts'
 
 type Ports = { readonly clock: Clock; readonly events: Events }
 
-/** Doubles with each failure. */
+/** The delay before a failed operation is retried. It doubles with each failure, from `first` up to `last`. */
 const BACKOFF_MS = { first: 1_000, last: 60_000 }
-/** More doublings would overflow, and change nothing. */
+/** The cap on the count of failures. More doublings would not change the backoff, and would eventually overflow. */
 const FAILURES_MAX = 16
 
-/** A guest that an earlier process of this peer has left. */
+/** Records a guest that an earlier process of this peer has left running. */
 export function noteFound(local: LocalVm, machine: Machine, events: Events): void {
   local.machine = machine
   const { moveNote } = local
@@ -25,7 +25,7 @@ export function noteFound(local: LocalVm, machine: Machine, events: Events): voi
   events.record('vm-found', { ...named(local), state, epoch: printEpoch(epoch) })
 }
 
-/** @returns False for a report of another guest than the VM has. */
+/** Records that a guest was held, paused or resumed. Returns false if the report is not about the VM's current guest. */
 export function noteChange(local: LocalVm, machine: Machine, events: Events): boolean {
   const isKnown = local.machine !== undefined && compareEpochs(local.machine.epoch, machine.epoch) === 0
   if (!isKnown && machine.state !== 'held') return false
@@ -36,7 +36,7 @@ export function noteChange(local: LocalVm, machine: Machine, events: Events): bo
   return true
 }
 
-/** @returns False for the end of another guest than the VM has. */
+/** Records the end of a guest. Returns false if the report is not about the VM's current guest. */
 export function noteExit(
   local: LocalVm,
   { detail, epoch, why }: Extract<MachineEvent, { kind: 'exited' }>,
@@ -45,15 +45,17 @@ export function noteExit(
 ): boolean {
   const { machine, operation } = local
   const order = machine === undefined ? 0 : compareEpochs(epoch, machine.epoch)
-  // One that ended while it was woken had its new epoch already.
+  // A held guest that ended while it was being woken already had its new epoch, so a higher epoch matches too.
   if (order !== 0 && !(machine?.state === 'held' && order > 0)) return false
   local.machine = undefined
-  // A copy of the guest's memory that its move has left is not the end of the guest.
+  // When an operation discards a held machine, which is a move's leftover copy of the memory, the guest itself has not
+  // ended.
   if (machine?.state !== 'held' || operation === undefined)
     ports.events.record('vm-ended', { ...named(local), why })
   // Before this peer has started it cannot tell why a guest has ended: only the replicated records show the end of a move.
   const isUnasked = operation === undefined && host.isStarted
-  // The last process may have asked for this shutdown, for a restart or an update. Only a move notes that on disk.
+  // The peer's previous process may have asked for this shutdown, for a restart or an update. Only a move records such
+  // a request on disk.
   const isInherited = host.isJustStarted && local.boot === undefined && local.moveNote === undefined
   // A guest that shuts itself down stays off, like a physical machine.
   if (
@@ -64,7 +66,7 @@ export function noteExit(
     local.grant?.wanted === 'running'
   )
     local.hasPoweredOff = true
-  // Also the host's out-of-memory killer ends guests.
+  // A kill that this peer did not ask for is a failure too. It may come from the host's out-of-memory killer.
   if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {
     if (detail !== undefined) countCrash(local, ports.clock.nowMs())
     const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'
@@ -80,7 +82,7 @@ function countCrash(local: LocalVm, atMs: number): void {
   local.crashes = { count: Math.min(local.failures + 1, FAILURES_MAX), atMs }
 }
 
-/** An operation has failed, or the guest has crashed. */
+/** Records that an operation has failed or the guest has crashed, and sets the time of the next retry. */
 export function noteFailure(local: LocalVm, failure: Failure, { clock, events }: Ports): void {
   local.failure = failure
   local.retryAtMs = clock.nowMs() + backoffMs(BACKOFF_MS.first, BACKOFF_MS.last, local.failures)

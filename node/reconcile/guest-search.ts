@@ -4,9 +4,10 @@
  *     searching ──SEARCH_MS, or a failure──▶ overdue: the peer goes on without its VMs ──an answer──▶ found
  *         └──────────────────────────────── an answer ─────────────────────────────────────────────▲
  *
- * A driver may also fail for single VMs. The peer then goes on without those, and searches for them again.
+ * A driver may also fail for single VMs. The peer then continues without those VMs, and searches for them again.
  *
- * Invariant: no answer is made up. A host that took silence for "no guests" would report a running guest as stopped, and give it away.
+ * Invariant: no answer is made up. A host that took silence for "no guests" would report a running guest as stopped,
+ * and give it away.
  */
 import { describeFailure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
@@ -14,9 +15,12 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Tasks } from '../base/tasks.ts'
 import type { Guests, Machine } from '../drivers/guests.ts'
 
-/** A guest answers in milliseconds, and one that hangs is waited for 3 s. Well below the time that systemd gives a start. */
+/**
+ * The time after which the search is overdue, well below systemd's timeout for a start. A guest answers in
+ * milliseconds, and a hung guest is waited for 3 s.
+ */
 const SEARCH_MS = 30_000
-/** After a failure, such as a folder that cannot be read. */
+/** The delay before the search is repeated after a failure, such as a folder that cannot be read. */
 const RETRY_MS = 5_000
 
 const SEARCH = "its host's search for running guests"
@@ -24,9 +28,9 @@ const FAILED = `${SEARCH} has failed, and is tried again`
 
 type Listener = {
   found(machines: readonly Machine[]): void
-  /** After `found`: more VMs are known, and these are their guests. */
+  /** Called after `found`, with the guests of VMs for which the first search had failed. */
   foundLater(machines: readonly Machine[]): void
-  /** Called at most once, and before `found`. */
+  /** Called when the search fails or takes too long: at most once, and before `found`. */
   overdue(why: string): void
 }
 
@@ -34,7 +38,10 @@ export class GuestSearch {
   readonly #guests: Pick<Guests, 'inspect' | 'whyUnknown'>
   readonly #tasks: Tasks
   #whyOverdue: string | undefined
-  /** Single VMs, with the driver's reason: as the last search has left them, and as the one in progress reports them. */
+  /**
+   * The VMs for which the last search has failed, with the driver's reasons. `#reported` collects the same for the
+   * search in progress.
+   */
   #unknown = new Map<VmId, string>()
   #reported = new Map<VmId, string>()
 
@@ -46,12 +53,12 @@ export class GuestSearch {
     })
   }
 
-  /** Why it is not known whether the VM has a guest. */
+  /** Returns why it is unknown whether the VM has a guest, or undefined if that is known. */
   whyUnknown(vm: VmId): string | undefined {
     return this.#whyOverdue ?? this.#unknown.get(vm) ?? this.#guests.whyUnknown?.(vm)
   }
 
-  /** For an operation that is refused meanwhile. */
+  /** Names what an operation must wait for while the VM's guest is unknown, for the text of the refusal. */
   awaitedBy(vm: VmId): string | undefined {
     return this.whyUnknown(vm) === undefined ? undefined : (this.#guests.whyUnknown?.(vm) ?? SEARCH)
   }

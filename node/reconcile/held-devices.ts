@@ -1,4 +1,4 @@
-/** What a host reports of the named devices of its VMs. */
+/** Computes a host's reports about the named host devices that its VMs use. */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import { faultAmong } from '../placement/devices.ts'
@@ -8,7 +8,7 @@ import type { VmMarks } from '../vm/vm-marks.ts'
 import { hasSpec } from './local-vm.ts'
 import type { Vms } from './vms.ts'
 
-/** Those that have left the VM's spec, and that no guest of it has or can still get. */
+/** Returns the devices that were removed from the VM's spec, and that its guest neither uses nor can still get. */
 export function releasedBy({ id, releasing }: SiteVm, vms: Vms): string[] {
   if (releasing === undefined || !vms.isSettled || vms.view(id)?.slow === true) return []
   const [grant, machine] = [vms.grantOf(id), vms.machineOf(id)]
@@ -18,7 +18,7 @@ export function releasedBy({ id, releasing }: SiteVm, vms: Vms): string[] {
   return releasing.filter((device) => !used.includes(device))
 }
 
-/** Of a guest that runs. One that cannot start has the reason in its state. */
+/** Reports a faulty device of a running guest. A guest that cannot start shows the fault in its state instead. */
 export function deviceMark(vm: VmId, vms: Vms, drivers: Drivers): VmMarks {
   const machine = vms.machineOf(vm)
   const devices = hasSpec(machine) ? devicesOf(machine) : []

@@ -1,6 +1,7 @@
 /**
- * Opens envelopes (node/vm/envelope.ts) on this host. A host that is not among the recipients of one asks the other hosts of its site to
- * add it, and stores the result with the VM's user data: from then on it starts that VM alone.
+ * Opens envelopes of sealed secrets (node/vm/envelope.ts) on this host. A host that is not a recipient of an envelope
+ * asks the other hosts of its site to add it, and stores the result with the VM's user data. From then on it can start
+ * that VM without help.
  *
  * Invariant: an envelope is opened only at its site and for its project, and only a host of that site is added to it.
  */
@@ -17,7 +18,7 @@ import { splitSealed } from '../vm/sealed-user-data.ts'
 import { fillSecrets } from '../vm/secret-filling.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 
-/** X25519: the private key of this host, and the public key of a peer. */
+/** The X25519 keys: `own` is this host's private key, and `of` returns a peer's public key. */
 export type SealingKeys = { readonly own: Uint8Array; of(peer: PeerId): Uint8Array }
 
 type Ports = {
@@ -27,16 +28,19 @@ type Ports = {
 type Site = {
   readonly rpc: Pick<Rpc, 'call'>
   hosts(): readonly PeerId[]
-  /** Of a spare: the peers of the site that has ordered it, which may keep its secrets in escrow. */
+  /** On a spare host, returns the peers of the site that has ordered the spare. They may keep its secrets in escrow. */
   escrows?(): readonly PeerId[]
-  /** The same user data as the VM's fleet has sealed it last. */
+  /** Returns the VM's user data as the VM's fleet has last sealed it. */
   ofFleet?(vm: VmId): string | undefined
 }
 type Owner = { readonly name: string; readonly project?: string | undefined }
-/** `envelope`: one that this host opens alone. */
+/** The opened secrets, with a version of their envelope that this host can open without help. */
 export type Opened = { readonly values: SecretValues; readonly envelope: string }
 
-/** Within a LAN. The request that stores user data waits for it, and must not time out. */
+/**
+ * The timeout for asking another host in the LAN to add this host to an envelope. The request that stores user data
+ * waits for this, and must not time out.
+ */
 const SHARE_MS = 2_000
 
 export class HostSecrets {
@@ -50,7 +54,10 @@ export class HostSecrets {
     this.#site = site
   }
 
-  /** The port, whose `put` has this host added first: a standby needs the secrets when the VM's host no longer answers. */
+  /**
+   * The port for user data, wrapped so that `put` first gets this host added to the envelope. A standby needs the
+   * secrets when the VM's host no longer answers.
+   */
   get files(): UserDataFiles {
     const { userData } = this.#ports
     return {
@@ -72,7 +79,7 @@ export class HostSecrets {
     }
   }
 
-  /** The user data as the guest gets it. */
+  /** Fills the secrets into stored user data, which gives the text that the guest gets. */
   fill(vm: VmId, owner: Owner, stored: string, done: Done<string>): void {
     const { envelopes, text } = splitSealed(stored)
     if (envelopes.length === 0) return done(ok(stored))
@@ -83,7 +90,7 @@ export class HostSecrets {
       if ('why' in filled) return done(failed({ code: 'USAGE', why: filled.why }))
       const before = this.#ofSite(envelopes) ?? envelope
       if (before === envelope) return done(ok(filled.text))
-      // A full disk does not stop the guest: the next start asks again.
+      // A failed write, as on a full disk, does not stop the guest: the next start asks the other hosts again.
       this.#ports.userData.put(
         vm,
         stored.replace(before, () => envelope),
@@ -92,7 +99,10 @@ export class HostSecrets {
     })
   }
 
-  /** The recovery point from which a spare has the VM is sealed for the hosts before it. */
+  /**
+   * Opens the VM's envelope, or else its fleet's newest envelope. A spare host restores the VM from a recovery point
+   * that was sealed only for the earlier hosts.
+   */
   #openAny(vm: VmId, owner: Owner, envelopes: readonly string[], done: Done<Opened>): void {
     this.open(owner, envelopes, (opened) => {
       const newest = opened.ok ? undefined : this.#site.ofFleet?.(vm)
@@ -110,15 +120,18 @@ export class HostSecrets {
     this.#unseal(envelope, (opened) => (opened === undefined ? refuse('hosts') : done(ok(opened))))
   }
 
-  /** Undefined if this host cannot open it, or the other one may not. */
+  /**
+   * Adds another host to an envelope's recipients. Gives undefined if this host cannot open the envelope, or if the
+   * other host is not allowed to.
+   */
   share(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
     if (this.#ofSite([envelope]) === undefined || !this.#site.hosts().includes(host)) return done(undefined)
     this.add(envelope, host, done)
   }
 
   /**
-   * The stored user data for a recovery point, sealed also for those of its holders that are hosts of this site. A holder that joined later
-   * could otherwise start the VM only while an earlier host answers.
+   * Seals the stored user data of a recovery point also for those holders of the point that are hosts of this site. A
+   * holder that joined later could otherwise start the VM only while an earlier host answers.
    */
   forHolders(stored: string, holders: readonly PeerId[], done: Done<string>): void {
     const envelope = this.#ofSite(splitSealed(stored).envelopes)
@@ -128,14 +141,14 @@ export class HostSecrets {
     secrets.keys((keys) => {
       if (!keys.ok) return done(keys)
       let sealed = envelope
-      // Each new recipient may push the oldest one out, so this host comes first.
+      // Each new recipient may push out the oldest recipient, so this host adds itself again first.
       for (const host of [this.#identity.peer, ...hosts])
         sealed = sealedAlsoFor(sealed, keys.value.own, keys.value.of(host), () => secrets.make()) ?? sealed
       done(ok(stored.replace(envelope, () => sealed)))
     })
   }
 
-  /** The caller has checked that the host is of the envelope's site. */
+  /** Adds a host to an envelope's recipients. The caller must have checked that the host belongs to the envelope's site. */
   add(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
     const { secrets } = this.#ports
     secrets.keys((keys) =>

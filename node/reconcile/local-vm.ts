@@ -1,6 +1,6 @@
 /**
- * One VM as this host has it: its records on disk, its process, and the state of its operations. Plain data, changed by grants.ts
- * (records), actions.ts and guest-events.ts (process), and vms.ts (operations).
+ * The local state of one VM on this host: its records on disk, its process, and the state of its operations. Plain
+ * data, changed by grants.ts (records), actions.ts and guest-events.ts (process), and vms.ts (operations).
  */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
@@ -13,49 +13,58 @@ import { specOf } from '../vm/stored-spec.ts'
 
 export type LocalVm = {
   readonly vm: VmId
-  /** In force once it is on disk. */
+  /** This host's right to run the VM. A grant takes effect once it is on disk. */
   grant: Grant | undefined
-  /** In force at once, before it is on disk. */
+  /** This host's promise never to run the VM again under an epoch. It takes effect at once, before it is on disk. */
   promise: HolderPromise | undefined
-  /** The move that has made, or is about to make, all that this host has of a VM without a grant. */
+  /** The record of an incoming move. While the VM has no grant here, all its files on this host belong to that move. */
   arrival: Arrival | undefined
-  /** Of the newest move from this host. */
+  /** The note of the VM's newest move from this host. */
   moveNote: MoveNote | undefined
   machine: Machine | undefined
-  /** As the newest move to this host has named it. It selects the driver until there is a grant. */
+  /** The spec that the newest move to this host has announced. It selects the driver until there is a grant. */
   incoming: { readonly spec: string } | undefined
-  /** Every chunk of the images in the grant was fetched. */
+  /** Whether every chunk of the grant's images has been fetched. */
   hasImages: boolean
-  /** The id of the renewal whose images were fetched. */
+  /** The id of the renewal (a fleet's disk update) whose images have been fetched. */
   fetchedRenewal?: string | undefined
-  /** The renewal whose download has failed, and whether a start was tried since. */
+  /** The disk update whose download has failed, and whether a start was tried since. */
   unfetched?: { readonly renewal: string; isStartTried: boolean } | undefined
-  /** The operation in progress. `copy` is no step of the plan, but `vm cp` with a guest that is off. */
+  /** The operation in progress. `copy` does not come from plan.ts: it is `vm cp` on a guest that is off. */
   operation: Operation['kind'] | 'copy' | undefined
-  /** How many of those this process has begun. */
+  /** The number of `copy` operations that this process has begun. */
   copies: number
-  /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */
+  /** Whether the disks of the stopped guest are being read for a recovery point. No operation begins meanwhile. */
   isRead: boolean
-  /** Its move keeps the guest paused for long. The driver reports a pause only once the destination has all of the memory. */
+  /**
+   * Whether a move has kept the guest paused for a long time. The driver itself reports the pause only once the
+   * destination has all of the memory.
+   */
   isStoppedByMove: boolean
   failures: number
-  /** Of a container, whose start succeeds also when its command fails a moment later. */
+  /**
+   * The count and last time of a container's consecutive crashes. A container's start succeeds even if its command
+   * fails a moment later.
+   */
   crashes?: { readonly count: number; readonly atMs: number } | undefined
   failure: Failure | undefined
   retryAtMs: number
-  /** The guest shut itself down while it was wanted running. */
+  /** Whether the guest shut itself down while it was meant to run. */
   hasPoweredOff: boolean
-  /** A move has brought a guest that was paused or asleep, and it has not been started or woken yet. */
+  /** The state in which a move has brought a paused or sleeping guest, until the guest is started or woken here. */
   broughtAs: 'paused' | 'asleep' | undefined
   /** The guest's first run under the epoch of the grant. */
   began: Began | undefined
-  /** The boot of the machine in which this process has started or woken the guest. */
+  /** The host's boot id, set when this process starts or wakes the guest. */
   boot: string | undefined
-  /** This host asked the guest to shut down, so its end, however late, does not count as its own shutdown. */
+  /**
+   * Whether this host has asked the guest to shut down. The guest's end, however late, then does not count as its own
+   * decision.
+   */
   isPoweringOff: boolean
-  /** An operator asked for a start since this machine booted, which overrides `autostart: false`. */
+  /** Whether an operator asked for a start since this machine booted, which overrides `autostart: false`. */
   isStartRequested: boolean
-  /** Since when a VM that it depends on does not run; 0 when all of them do. */
+  /** The time since which this VM waits for a VM that it depends on; 0 if all its dependencies run. */
   waitingSinceMs: number
 }
 
@@ -82,14 +91,14 @@ const PAUSED: { readonly [R in PauseReason]: string } = {
   fenced: PAUSED_BY_LEASE,
 }
 
-/** Why a guest is paused, for people; empty when it is not. */
+/** Returns why a guest is paused, as text for operators, or an empty string if it is not paused. */
 export const pauseOf = ({ machine }: Pick<LocalVm, 'machine'>): string =>
   machine?.paused === undefined ? '' : PAUSED[machine.paused]
 
-/** Whether a VM's `why` is that of a guest which is on this host for good, and not held for a move. */
+/** Whether a VM's `why` describes an ordinary pause on this host, as opposed to a guest that is held for a move. */
 export const isPauseOfGuest = (why: string): boolean => Object.values(PAUSED).includes(why)
 
-/** After a success, or when an operator asks again. */
+/** The values that reset a VM's backoff, after a success or when an operator repeats a request. */
 export const NO_FAILURES = { failures: 0, failure: undefined, retryAtMs: 0 } as const
 
 export const newLocalVm = (vm: VmId): LocalVm => ({
@@ -115,7 +124,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   waitingSinceMs: 0,
 })
 
-/** What a grant keeps of the guest over a restart of the peer. */
+/** Returns the state of the guest that a grant has preserved across a restart of the peer. */
 export const keptIn = ({
   began,
   rest,
@@ -126,37 +135,49 @@ export const keptIn = ({
   broughtAs: rest === 'off' ? undefined : rest,
 })
 
-/** The reverse: a grant of the present epoch, with what this process knows of the guest. */
+/** Returns a grant of the present epoch, updated with this process's state of the guest. It is the reverse of `keptIn`. */
 export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }: Grant): Grant {
   const { began, boot = grant.boot, hasPoweredOff, broughtAs } = local
   const rest = grant.wanted === 'stopped' ? undefined : hasPoweredOff ? 'off' : broughtAs
   return { ...grant, boot, ...(rest && { rest }), ...(began && { began }) }
 }
 
-/** The spec under which the VM is on this host. A guest stays with the driver that has started it, whatever its grant says since. */
+/**
+ * Returns the spec that applies to the VM on this host. A running guest's spec comes first, because a guest stays with
+ * the driver that started it, even if its grant changes.
+ */
 export const storedSpecOf = ({ grant, incoming, machine }: LocalVm): { readonly spec: string } | undefined =>
   hasSpec(machine) ? machine : (grant ?? incoming)
 
 export const hasSpec = (machine: Machine | undefined): machine is Machine & { spec: string } =>
   machine?.spec !== undefined
 
-/** For events. A guest that has arrived has no grant until it is taken. */
+/**
+ * Returns a VM's id and name for events. An incoming guest has no grant until its move is committed, so the name may
+ * come from its machine.
+ */
 export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string } => ({
   vm,
   name: grant?.name ?? (hasSpec(machine) ? specOf(machine).name : vm),
 })
 
-/** Whether this host has given up an epoch for good. Records that still place the VM here under it are outdated. */
+/**
+ * Whether this host has permanently given up an epoch. Records that still place the VM here under that epoch are
+ * outdated.
+ */
 export const hasGivenUp = ({ promise }: LocalVm, epoch: Epoch): boolean =>
   promise !== undefined && promise.m === undefined && compareEpochs(promise.epoch, epoch) >= 0
 
-/** The move to which the VM is promised. Until that move is known to be cancelled, the VM is offered to no other host. */
+/**
+ * Returns the move to which the VM is promised. Until that move is known to be cancelled, the VM is offered to no other
+ * host.
+ */
 export const promisedTo = ({ grant, promise }: LocalVm): string | undefined =>
   grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) >= 0
     ? promise.m
     : undefined
 
-/** How operations in progress are shown. During the others the state is that of the guest. */
+/** The state that is shown during each of these operations. During other operations, the guest's own state is shown. */
 const SHOWN: { readonly [K in NonNullable<LocalVm['operation']>]?: LocalState } = {
   prepare: 'starting',
   start: 'starting',

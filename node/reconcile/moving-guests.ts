@@ -1,6 +1,6 @@
 /**
- * What moves do to the guests of this host: shut one down or send it while it runs, store its disks, promise it away; and at the
- * other end make a machine that waits for a guest's memory.
+ * The operations of moves on this host's guests. A source shuts a guest down or sends it live, captures its disks, and
+ * promises not to run it again. A destination makes a machine that waits for the guest's memory.
  */
 import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
@@ -20,7 +20,7 @@ import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from '.
 import { type LocalVm, promisedTo } from './local-vm.ts'
 import type { Dependencies } from './wanted-state.ts'
 
-/** A guest counts as running during the pause of its move, until that has lasted this long. */
+/** A guest counts as running during the pause of its move, until the pause has lasted this long. */
 const LONG_PAUSE_MS = 1_000
 
 type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'userData'> & {
@@ -29,7 +29,7 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'user
   readonly tasks: Tasks
   changed(): void
   local(vm: VmId): LocalVm
-  /** What a move has to wait for. */
+  /** Names the work on the VM that a move must wait for, if any. */
   busyWith(local: LocalVm): string | undefined
   awaitsOperator(local: LocalVm): boolean
   isUnknown(vm: VmId): boolean
@@ -39,18 +39,21 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'user
   makeDisks(local: LocalVm): Routine
 }
 
-/** What a source promises: the disks that the destination has, the destination, and the generation of the log that decides. */
+/**
+ * The content of a source's promise: the disks that the destination has, the destination, and the generation of the log
+ * that decides the move.
+ */
 type Offer = {
   readonly m: string
   readonly disks: DiskState
   readonly to: { readonly site: string; readonly host: string }
   readonly generation: number
-  /** The attempt that carried the running guest. */
+  /** The number of the live migration attempt that transferred the guest's memory. */
   readonly attempt?: number | undefined
 }
 
 type Incoming = MachineTerms & {
-  /** Names the attempt. */
+  /** The name of this attempt of the move. */
   readonly m: string
   readonly from: PeerId
   readonly bytesPerSecond: number | undefined
@@ -64,12 +67,12 @@ export class MovingGuests {
     this.#ports = ports
   }
 
-  /** What a move finds of the guest. */
+  /** Returns the guest's state as a move sees it. */
   stateOf(vm: VmId): GuestState {
     const local = this.#ports.local(vm)
     const { grant, hasPoweredOff, machine, operation } = local
     if (grant?.wanted === 'stopped') return 'off'
-    // A guest that is not known may have memory.
+    // A guest whose state is unknown may be running, so it must not count as off.
     if (operation === 'start' || this.#ports.isUnknown(vm)) return 'starting'
     if (machine === undefined) return hasPoweredOff || this.#ports.awaitsOperator(local) ? 'off' : 'down'
     if (operation === 'power-off' || operation === 'kill') return 'down'
@@ -83,7 +86,7 @@ export class MovingGuests {
     return moveNote?.m === m ? moveNote : undefined
   }
 
-  /** Synced only with `done`. */
+  /** Writes the note of a move. The write is synced only if `done` is given. */
   note(note: MoveNote, done?: Done<void>): void {
     this.#ports.grants.noteMove(this.#ports.local(note.vm), note, done)
   }
@@ -92,7 +95,7 @@ export class MovingGuests {
     if (this.noteOf(vm, m) !== undefined) this.#ports.grants.noteMove(this.#ports.local(vm), undefined)
   }
 
-  /** Shuts the guest down. Done at once when it does not run. */
+  /** Shuts the guest down. Succeeds at once if the guest is not running. */
   stop(vm: VmId, done: Done<void>): void {
     this.#whileFree(vm, done, (local) => {
       if (local.machine === undefined) return done(ok(undefined))
@@ -100,7 +103,7 @@ export class MovingGuests {
     })
   }
 
-  /** Captures the disks as they are now, whether or not the guest runs. Nothing waits for that meanwhile. */
+  /** Captures the disks as they are now, whether or not the guest runs. The capture blocks no other operation. */
   captureRunning(vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment): void {
     if (this.#ports.local(vm).machine === undefined) return this.capture(vm, done, moment)
     const captured = moment?.memory ? this.#ports.whileAlone(vm, 'its memory is being saved', done) : done
@@ -118,9 +121,9 @@ export class MovingGuests {
   }
 
   /**
-   * Promises never to run the VM again under the epoch of its grant. Only the committed cancel of move `m` voids that, so a promise for
-   * another move is refused. The second promise for a move, made in another generation, names no generation: the destination may take
-   * either offer. `done` with the promise as it is on disk.
+   * Promises never to run the VM again under the epoch of its grant. Only the committed cancel of move `m` voids the
+   * promise, so a promise for another move is refused. The second promise for a move, made in another generation, names
+   * no generation: the destination may take either offer. Calls `done` with the promise as it is on disk.
    */
   promise(vm: VmId, offer: Offer, done: Done<HolderPromise>): void {
     this.#whileFree(vm, done, (local) => {
@@ -143,7 +146,10 @@ export class MovingGuests {
     })
   }
 
-  /** Sends the guest with its memory. ILLEGAL_STATE when there is none, BUSY when it is being started or stopped. */
+  /**
+   * Sends the guest with its memory. Fails with ILLEGAL_STATE if there is no guest, and with BUSY while it is being
+   * started or stopped.
+   */
   send(
     vm: VmId,
     order: SendOrder,
@@ -151,7 +157,7 @@ export class MovingGuests {
     done: Done<Sent>,
   ): { cancel(): void } | undefined {
     const { transfer } = this.#ports.drivers.of(vm)
-    // A guest that is about to start again can be sent soon.
+    // BUSY is checked first, because a guest that is about to start again can be sent soon.
     return this.#whileFree(vm, done, (local) => {
       if (transfer === undefined || local.machine === undefined) {
         done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
@@ -170,7 +176,7 @@ export class MovingGuests {
     })
   }
 
-  /** @returns What to call when a move stops the guest's CPUs, and when that pause is over. */
+  /** @returns A function to call with true when a move stops the guest's CPUs, and with false when that pause is over. */
   #reportLongPauses(local: LocalVm): (hasStopped: boolean) => void {
     let timer: Timer | undefined
     const report = (isStopped: boolean): void => {
@@ -185,29 +191,38 @@ export class MovingGuests {
     }
   }
 
-  /** Tells which spec a move brings, before its disks are staged. */
+  /** Records the spec that an incoming move brings. Call it before the move's disks are staged. */
   announce(vm: VmId, spec: string): void {
     this.#ports.local(vm).incoming = { spec }
   }
 
-  /** Called before a move makes anything here for the VM. If the move is cancelled, all of that is deleted. */
+  /**
+   * Records an incoming move before it creates anything here. If the move is cancelled, everything that it has created
+   * is deleted.
+   */
   expect(arrival: Arrival, done: Done<void>): void {
     this.#ports.grants.expect(this.#ports.local(arrival.vm), arrival, done)
   }
 
-  /** What move `m` has noted before it made anything here. */
+  /** Returns the record that the incoming move `m` wrote before it created anything here. */
   arrivalOf(vm: VmId, m: string): Arrival | undefined {
     const { arrival } = this.#ports.local(vm)
     return arrival?.m === m ? arrival : undefined
   }
 
-  /** Whether a QEMU of the VM may run here: one that waits for memory is not reported as a machine. */
+  /**
+   * Whether a QEMU process of the VM may be running here. A QEMU that waits for memory is not reported as a machine, so
+   * the arrival record is checked too.
+   */
   mayHaveMachine(vm: VmId): boolean {
     const { arrival, machine } = this.#ports.local(vm)
     return machine !== undefined || arrival?.readied !== undefined
   }
 
-  /** Undefined until the guest of a VM that was taken is as it was at the source. */
+  /**
+   * Returns when the guest began to run here after a committed move. Returns undefined until the guest has the power
+   * state that it had at the source.
+   */
   settled(vm: VmId): { readonly began?: Began } | undefined {
     const { began, grant, hasPoweredOff, machine, operation } = this.#ports.local(vm)
     if (grant === undefined) return undefined
@@ -216,18 +231,18 @@ export class MovingGuests {
     return isAlive || hasPoweredOff || grant.wanted === 'stopped' ? { ...(began && { began }) } : undefined
   }
 
-  /** Whether a move has made what is here of the VM, and no guest has run on it. */
+  /** Whether the VM's files on this host were made by an incoming move, and no guest has run on them. */
   isArriving(vm: VmId): boolean {
     const { arrival, grant } = this.#ports.local(vm)
     return grant === undefined && arrival !== undefined
   }
 
-  /** Whether what an earlier move has left is being deleted. */
+  /** Whether an operation on the VM is in progress, such as the deletion of an earlier move's leftovers. */
   isBusy(vm: VmId): boolean {
     return this.#ports.local(vm).operation !== undefined
   }
 
-  /** Starts a machine on disks that are here. It waits for the guest's memory. */
+  /** Starts a machine that waits for the guest's memory. The disks must already be on this host. */
   receive(
     { m, from, bytesPerSecond, isDirect, ...terms }: Incoming,
     done: Done<DirectAddress | undefined>,
@@ -245,13 +260,13 @@ export class MovingGuests {
     })
   }
 
-  /** The attempt whose guest is held here and was never woken. */
+  /** Returns the migration attempt whose guest is held here and was never woken. */
   arrived(vm: VmId): string | undefined {
     const { machine } = this.#ports.local(vm)
     return machine?.state === 'held' ? machine.arrived : undefined
   }
 
-  /** Ends a machine that waits for memory, or holds it. A guest that has run here is left alone. */
+  /** Kills a machine that waits for a guest's memory, or holds that memory. A guest that has run here is left alone. */
   giveUp(vm: VmId, done: () => void): void {
     const local = this.#ports.local(vm)
     const isAlive = local.machine !== undefined && local.machine.state !== 'held'

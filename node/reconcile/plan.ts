@@ -1,52 +1,69 @@
 /**
- * Compares what is wanted of a VM on this host with what is there, and returns the next operation. Pure: `vm plan` prints the result,
- * actions.ts performs it. There is one operation at a time, and the next comparison sees its effect.
+ * Compares the desired and the actual state of a VM on this host, and returns the next operation. The function is pure:
+ * `vm plan` prints the result, actions.ts performs it. There is one operation at a time, and the next comparison sees
+ * its effect.
  *
- * Invariant: `start` and `wake` are returned only under a confirmed grant of this host that no promise and no higher epoch has ended.
+ * Invariant: `start` and `wake` are returned only under a confirmed grant of this host that no promise and no higher
+ * epoch has ended.
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { type DiskMatch, DISKS_LOST } from '../vm/disk-state.ts'
 
-/** What is wanted, and by what right this host may run the VM. */
+/** The VM's desired state, and this host's right to run it. */
 export type Wanted = {
   readonly wanted: 'running' | 'stopped'
-  /** The epoch of this host's grant, as on disk; undefined without one. */
+  /** The epoch of this host's grant on disk, or undefined if it has no grant. */
   readonly grant: Epoch | undefined
   /** The epoch under which this host has promised never to run the VM again. */
   readonly promised: Epoch | undefined
   /** The highest epoch in any replicated record, and whether that record names this host. */
   readonly agreed: { readonly epoch: Epoch; readonly here: boolean } | undefined
-  /** A spare has taken the place of this host, which gets no more of its site's log. */
+  /** Whether a spare has replaced this host, which then receives no more of its site's log. */
   readonly isReplaced?: boolean | undefined
   readonly deleting: boolean
-  /** They outlive it, so its disks stay until they are stored (node/features/volumes/host-volumes.ts). */
+  /**
+   * Whether the VM has volumes. They outlive a deleted VM, so its disks stay until the volumes are stored
+   * (node/features/volumes/host-volumes.ts).
+   */
   readonly hasVolumes?: boolean
-  /** A move controls the guest: from its stop until the VM is offered, or the move is cancelled. */
+  /**
+   * Whether a move controls the guest, which it does from the guest's stop until the VM is offered or the move is
+   * cancelled.
+   */
   readonly moving: boolean
-  /** What is to become of a machine that holds a guest's memory: its move is undecided, it runs here, or it is of no use. */
+  /**
+   * The fate of a machine that holds a guest's memory: it `waits` while its move is undecided, is `ours` if it is to
+   * run here, and is `void` if it is useless.
+   */
   readonly held?: 'waits' | 'ours' | 'void' | undefined
   /** Why the grant may be outdated: it came with a replaced data folder, which may have lost a promise. */
   readonly whyUnconfirmed?: string | undefined
-  /** A move that was cancelled has made what is here, and this host has no grant. */
+  /** Whether the VM's files here are the leftovers of a cancelled move, and this host has no grant. */
   readonly abandoned?: boolean
-  /** Its disks are to be made from a recovery point, or renewed. */
+  /** Whether the VM's disks are to be made from a recovery point, or updated by its fleet. */
   readonly hasOrigin?: boolean
-  /** Stop the guest without a shutdown. */
+  /** Whether to stop the guest without a shutdown. */
   readonly kill: boolean
-  /** Why a start has to wait: for a VM it depends on, for an operator, or after a failure. */
+  /**
+   * The reason why a start must wait: for a VM that this VM depends on, for an operator, or for the backoff after a
+   * failure.
+   */
   readonly wait: string | undefined
 }
 
-/** What is on this host. */
+/** The VM's actual state on this host. */
 export type Actual = {
   readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
-  /** Compared with the disk state in the grant. */
+  /** How the disks on this host compare with the disks that the grant names. */
   readonly disks: DiskMatch
-  /** The host's folder of disks is not the one that it had, as when a mount is missing. */
+  /** Whether the host's folder of disks differs from the folder that it had before, as when a mount is missing. */
   readonly isFolderUnknown?: boolean
-  /** Every chunk of the images in the grant is here. */
+  /** Whether every chunk of the grant's images is on this host. */
   readonly images: boolean
-  /** The grant has a renewal that its disks lack; `ready`: its images are here. */
+  /**
+   * Set if the grant has a fleet's disk update that is not applied yet. `ready` means that the update's images are
+   * here.
+   */
   readonly renewal?: 'unfetched' | 'ready' | undefined
 }
 
@@ -56,25 +73,25 @@ export type Operation = {
     | 'kill'
     /** Shuts the guest down. */
     | 'power-off'
-    /** Fetches the images of its disks. */
+    /** Fetches the images of the VM's disks. */
     | 'fetch'
     /** Keeps stale disks as a copy. The grant stays. */
     | 'archive-stale-disks'
-    /** Makes the disks that are missing from their images. */
+    /** Makes the missing disks from their images. */
     | 'prepare'
     /** Makes a snapshot, and replaces the system disks. */
     | 'renew'
     | 'start'
-    /** Lets a guest run on whose memory is held here. */
+    /** Resumes a guest whose memory is held here after a move. */
     | 'wake'
     /** Deletes disks and grant. */
     | 'remove'
-    /** Deletes what a cancelled move has made. */
+    /** Deletes the leftovers of a cancelled move. */
     | 'clear'
     /** Keeps the disks as a copy, and ends the grant. */
     | 'archive-and-release'
     | 'none'
-  /** The reason, for people. Empty when nothing is left to do. */
+  /** The reason, as text for operators. It is empty when nothing is left to do. */
   readonly why: string
 }
 
@@ -84,7 +101,7 @@ type Rule = {
   readonly why: string | ((wanted: Wanted) => string | undefined)
 }
 
-/** Read from the top: the first row that applies is the result. */
+/** The rules are read from the top, and the first row that applies gives the result. */
 const RULES: readonly Rule[] = [
   {
     when: (w) => w.abandoned === true && w.grant === undefined,
@@ -93,7 +110,7 @@ const RULES: readonly Rule[] = [
   },
   { when: (w) => w.held === 'waits', does: 'none', why: 'it is held until its move is decided' },
 
-  // This host may not run the VM, or not under this epoch: another host may be about to.
+  // Kill a guest that this host may not run, or not under its epoch, because another host may be about to run it.
   { when: (w, a) => isAlive(a) && lacksRight(w) !== undefined, does: 'kill', why: lacksRight },
   { when: (w, a) => isUnderOlderGrant(w, a) && !w.moving, does: 'kill', why: 'it runs under an older grant' },
   { when: (w) => w.held === 'void', does: 'kill', why: 'its memory is older than its grant' },
@@ -104,7 +121,8 @@ const RULES: readonly Rule[] = [
     why: 'it is being deleted',
   },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
-  // Without the grant, disks that return with their mount would belong to nothing, and never become a recovery point.
+  // Keep the grant while the folder of disks is missing. Without the grant, disks that return with their mount would
+  // belong to nothing, and never become a recovery point.
   {
     when: (w, a) => isPlacedElsewhere(w) && a.disks === 'lost' && a.isFolderUnknown === true,
     does: 'none',
@@ -133,7 +151,7 @@ const RULES: readonly Rule[] = [
     does: 'none',
     why: (w) => w.whyUnconfirmed,
   },
-  // Also one that is to stop: it can only shut down while it runs.
+  // A guest that is to stop is woken too, because it can shut down only while it runs.
   { when: (w) => w.held === 'ours', does: 'wake', why: 'its move is decided' },
 
   {
@@ -143,14 +161,16 @@ const RULES: readonly Rule[] = [
   },
   { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
 
-  // New disks would lack all that the guest has written, and their backups would displace the good ones.
+  // Lost disks are not recreated. New disks would lack all that the guest has written, and their backups would displace
+  // the good backups.
   { when: (_, a) => a.disks === 'lost' && !isAlive(a), does: 'none', why: DISKS_LOST },
 
   { when: (_, a) => a.renewal === 'unfetched', does: 'fetch', why: 'it gets other system disks' },
   { when: (_, a) => a.renewal === 'ready' && isAlive(a), does: 'power-off', why: 'its fleet updates it' },
   { when: (_, a) => a.renewal === 'ready', does: 'renew', why: 'its fleet updates it' },
 
-  // The disks of a stopped VM are made at its next start. Those of a restore are made at once, which records both states as points.
+  // The disks of a stopped VM are made at its next start. After a restore they are made at once, which records the old
+  // and the new state as recovery points.
   {
     when: (w, a) => w.wanted === 'stopped' && (w.hasOrigin !== true || a.disks === 'current'),
     does: 'none',
@@ -185,11 +205,11 @@ export function plan(wanted: Wanted, actual: Actual): Operation {
   return { kind: does, why: typeof why === 'string' ? why : (why(wanted) ?? '') }
 }
 
-/** The name of an operation in `vm plan`, in events and in errors, which scripts read. */
+/** Returns the name of an operation in `vm plan`, in events and in errors, which scripts read. */
 export const publicName = (kind: Operation['kind'] | 'copy'): string =>
   kind === 'archive-stale-disks' ? 'put-away' : kind === 'archive-and-release' ? 'set-aside' : kind
 
-/** Why this host may not run the VM; undefined when it may. */
+/** Returns why this host may not run the VM, or undefined if it may. */
 function lacksRight({ grant, promised, agreed, isReplaced }: Wanted): string | undefined {
   if (grant === undefined) return 'this host holds no grant'
   if (isReplaced === true) return 'a spare has replaced this host, which keeps its disks'

@@ -1,6 +1,6 @@
 /**
- * What operators do to the guests of this host besides starting and stopping them, and how guests are shut down when the
- * host goes down. None of it changes what is wanted of a VM.
+ * Pauses, resumes, resets, restarts and hot-plugs this host's guests for operators, and shuts the guests down when the
+ * host goes down. None of this changes a VM's desired state.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
@@ -21,18 +21,18 @@ type Ports = {
   readonly drivers: Pick<Drivers, 'of'>
   /** The VMs of this host. */
   readonly vms: () => readonly LocalVm[]
-  /** What an operator has to wait for. */
+  /** Names the work on the VM that an operator's command must wait for, if any. */
   busyWith(local: LocalVm): string | undefined
-  /** What to wait for while it is not known whether the VM has a guest. */
+  /** Names the search that a command must wait for while it is unknown whether the VM has a guest. */
   search(vm: VmId): string | undefined
   readonly whileAlone: Dependencies['whileAlone']
   readonly reconcile: () => void
 }
 
 export type HostShutdown = {
-  /** For all guests together. */
+  /** The time limit for the shutdown of all guests together. */
   readonly limitMs: number
-  /** Kill the guests that run after that. */
+  /** Whether to kill the guests that still run after the time limit. */
   readonly kill: boolean
 }
 
@@ -44,7 +44,7 @@ export class Power {
     this.#ports = ports
   }
 
-  /** No guest is started or stopped any more, except by `shutDownHost`. */
+  /** Whether the host is going down. From then on, no guest is started, and only `shutDownHost` stops guests. */
   get isHostEnding(): boolean {
     return this.#isHostEnding
   }
@@ -53,7 +53,7 @@ export class Power {
     this.#whileFree(vm, 'paused', done, () => this.#ports.guests.pause(vm, done))
   }
 
-  /** Done at once when the guest is not paused. */
+  /** Resumes a guest. Succeeds at once if the guest is not paused. */
   resume(vm: VmId, done: Done<void>): void {
     if (this.#find(vm)?.machine?.state !== 'paused') return done(ok(undefined))
     this.#ports.guests.resume(vm, done)
@@ -63,7 +63,7 @@ export class Power {
     this.#whileFree(vm, 'reset', done, () => this.#ports.guests.reset(vm, done))
   }
 
-  /** Each command to QEMU has a deadline of its own. */
+  /** Hot-plugs changes into a running guest. It sets no deadline, because each command to QEMU has its own. */
   plug(vm: VmId, plugs: Plugs, done: Done<void>): void {
     const { plug } = this.#ports.drivers.of(vm)
     if (plug === undefined)
@@ -78,11 +78,14 @@ export class Power {
     })
   }
 
-  /** Shuts the guest down, or kills it. Done at once when there is none. Reconciliation starts it again. */
+  /**
+   * Shuts the guest down or kills it, after which reconciliation starts it again. Succeeds at once if there is no
+   * guest.
+   */
   restart(vm: VmId, kill: boolean, done: Done<void>): void {
     const found = this.#find(vm)
     if (found?.machine === undefined) return done(ok(undefined))
-    // The shutdown in progress ends with the guest.
+    // A kill need not wait for a shutdown in progress, because that operation ends with the guest.
     if (kill && found.operation === 'power-off') return this.#ports.guests.kill(vm, done)
     this.#whileFree(vm, 'restarted', done, (local) =>
       endGuest(local, kill ? 'kill' : 'power-off', this.#ports.guests, (outcome) => {
@@ -93,8 +96,8 @@ export class Power {
   }
 
   /**
-   * Shuts down all guests, a VM before those that it depends on. One that does not react holds the others up for its
-   * share of the time only. `done` with the names of those that still run.
+   * Shuts down all guests, each VM before the VMs that it depends on. A guest that does not react delays later guests
+   * only by its share of the time. Calls `done` with the names of the guests that still run.
    */
   shutDownHost({ limitMs, kill }: HostShutdown, done: (running: string[]) => void): void {
     this.#isHostEnding = true
@@ -142,7 +145,7 @@ export class Power {
   }
 }
 
-/** How often it is checked whether a guest that held the others up has shut down after all. */
+/** The interval of the check whether the remaining slow guests have shut down. */
 const POLL_MS = 100
 
 const nameOf = ({ vm, grant }: Pick<LocalVm, 'vm' | 'grant'>): string => grant?.name ?? vm

@@ -1,13 +1,14 @@
 /**
- * Deadlines for all that reconciliation asks of the host. A step is one call of a port; an operation of plan.ts has one or several.
+ * Sets deadlines on all calls that reconciliation makes to the host. A step is one call of a port; an operation of
+ * plan.ts has one or several steps.
  *
  *     in progress ──no progress for SLOW_MS──▶ slow: a problem in `status` ──its deadline──▶ late: its operation fails, and is tried again
  *          └──────────────── it returns: its operation goes on ◀──┘                            └──it returns──▶ `returned`
  *
  * The steps of a start make progress for as long as the driver's work on the VM does (protocols/disk-work.ts).
  *
- * Only a download can be cancelled, so any other late step may still take effect. Invariant: it does no harm then. Its operation has
- * ended, steps that it could undo are refused (CONFLICTS), and so are moves of the VM (`lateOf`).
+ * Only a download can be cancelled, so any other late step may still take effect. Invariant: a late step does no harm.
+ * Its operation has ended, steps that it could undo are refused (CONFLICTS), and so are moves of the VM (`lateOf`).
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import { describeWork, type DiskWork, hasAdvanced } from '../../protocols/disk-work.ts'
@@ -20,46 +21,55 @@ import type { Tasks } from '../base/tasks.ts'
 type Effect = 'creates' | 'removes' | 'stops' | 'none'
 type Row = readonly [what: string, effect: Effect, deadlineMs: number]
 
-/** By port and method. Each of these methods takes the VM first, or a machine that names it, and one function, its `done`. */
+/**
+ * The steps, keyed by port and method. Each of these methods takes the VM first, or a machine that names the VM, and
+ * exactly one function, its `done`.
+ */
 export const STEPS = {
-  // Counted from the last byte: a download may take a day, and a link that is cut is often back within minutes.
+  // This deadline counts from the last received byte: a download may take a day, and a link that is cut is often back
+  // within minutes.
   'images.fetch': ['the next part of its download', 'none', 300_000],
-  // Overlays take seconds at any size, but wait for the changes to the disks of all other VMs.
+  // Creating overlays takes seconds at any size, but waits for the changes to the disks of all other VMs.
   'disks.prepare': ['the creation of its disks', 'creates', 120_000],
   'disks.keepChanges': ['the change of its disks', 'removes', 120_000],
   'disks.change': ['the change of its disks', 'removes', 120_000],
-  // Two small files, and one record.
+  // This step handles only two small files and one record.
   'origin.prepare': ['the reading of its recovery point', 'creates', 60_000],
-  // A copy that was catching up goes back to its last whole content.
+  // This step may have to roll a copy that was catching up back to its last consistent content.
   'copy.promote': ['the takeover of its synchronous copy', 'creates', 120_000],
   'disks.archive': ['the renaming of its disks', 'removes', 120_000],
-  // ext4 frees the blocks of a terabyte in minutes.
+  // ext4 takes minutes to free the blocks of a terabyte.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
   // This check reads only a few small files of the host.
   'start.check': ['the check of its host', 'none', 60_000],
-  // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, which name the cause.
+  // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, whose errors name the
+  // cause.
   'guests.start': ['the start of its guest', 'creates', 60_000],
-  // On top of the time that the guest gets to shut down.
+  // This deadline is added to the time that the guest gets to shut down.
   'guests.powerOff': ['the shutdown of its guest', 'stops', 30_000],
   // The kernel takes seconds to free the memory of a large guest.
   'guests.kill': ['the end of its guest', 'stops', 60_000],
-  // One command of QMP each, which waits for the guest's writes in progress. Less than the 30 s that `vm pause` waits.
+  // Each of these steps is one QMP command, which waits for the guest's writes in progress. The deadline is below the
+  // 30 s that `vm pause` waits.
   'guests.wake': ['the waking of its guest', 'creates', 25_000],
   'guests.pause': ['the pause of its guest', 'stops', 25_000],
   'guests.resume': ['the resumption of its guest', 'stops', 25_000],
   'guests.reset': ['the reset of its guest', 'stops', 25_000],
-  // Small files, on a disk that guests may keep busy.
+  // These steps handle small files, but on a disk that guests may keep busy.
   'guests.forget': ['the deletion of its logs', 'removes', 60_000],
   'userData.get': ['the reading of its user data', 'none', 60_000],
   'userData.put': ['the writing of its user data', 'none', 60_000],
   'userData.remove': ['the deletion of its user data', 'removes', 60_000],
-  // The store writes in order, so a late write undoes no later one.
+  // The store writes in order, so a late write cannot undo a newer write.
   'grants.write': ['the writing of its grant', 'none', 60_000],
 } as const satisfies Record<string, Row>
 
 export type StepName = keyof typeof STEPS
 
-/** A step is refused while one with these effects is late. A guest can always be ended. */
+/**
+ * A step with the key's effect is refused while a step with one of the listed effects is past its deadline. A guest can
+ * always be stopped.
+ */
 const CONFLICTS: Readonly<Record<Effect, readonly Effect[]>> = {
   creates: ['removes', 'stops'],
   removes: ['creates'],
@@ -67,24 +77,30 @@ const CONFLICTS: Readonly<Record<Effect, readonly Effect[]>> = {
   none: [],
 }
 
-/** These may wait for the driver's long work, such as the check of a file system or the loading of memory. */
+/**
+ * The steps of a start, which may wait for long work of the driver, such as a file system check or the loading of
+ * memory.
+ */
 const OF_START: ReadonlySet<StepName> = new Set(['disks.prepare', 'copy.promote', 'guests.start'])
 const WORK_LOOK_MS = 10_000
 
-/** On a healthy host each step takes a few seconds at most. */
+/**
+ * The time without progress after which a step is reported as slow. On a healthy host each step takes a few seconds at
+ * most.
+ */
 const SLOW_MS = 30_000
-/** Of one step of one VM. Each may hold a thread of the pool that all file access shares, which has four. */
+/** The most hung calls of one step for one VM. Each may block one of the four threads that all file access shares. */
 const LATE_MAX = 2
 
 type Step = {
   readonly name: StepName
-  /** Of its last progress. Later by the time that a guest gets to shut down. */
+  /** The time of the step's last progress. For a shutdown, the guest's grace period is added. */
   sinceMs: number
   isLate: boolean
   cancel?: (() => void) | undefined
 }
 
-/** @returns How to cancel it, if that is possible. */
+/** Starts the work of a step. It returns a handle if the work can be cancelled. */
 type Work<T> = (done: Done<T>, progressed: () => void) => { cancel(): void } | void
 
 export class Steps {
@@ -94,7 +110,7 @@ export class Steps {
   readonly #workOn: (vm: VmId) => DiskWork | undefined
   readonly #open = new Map<VmId, Step[]>()
 
-  /** `returned`: gets the outcome of a late step. */
+  /** `returned` is called with the outcome of a step that ends after its deadline. */
   constructor(
     clock: Clock,
     tasks: Tasks,
@@ -107,7 +123,7 @@ export class Steps {
     this.#returned = returned
   }
 
-  /** The port, with a deadline on each method that has a row. */
+  /** Wraps a port so that each method with a row in STEPS has a deadline. */
   timed<P extends object>(prefix: 'disks' | 'guests' | 'userData', port: P): P {
     return new Proxy(port, {
       get: (_, key) => {
@@ -126,7 +142,10 @@ export class Steps {
     })
   }
 
-  /** `done` is called once: with the outcome, with TIMEOUT at the deadline, or with BUSY because of a late step. */
+  /**
+   * Runs a step with its deadline. `done` is called once: with the outcome, with TIMEOUT at the deadline, or with BUSY
+   * because of a late step.
+   */
   run<T>(vm: VmId, name: StepName, work: Work<T>, done: Done<T>, graceMs = 0): void {
     const [what, , deadlineMs] = STEPS[name]
     const obstacle = this.#obstacle(vm, name)
@@ -163,7 +182,7 @@ export class Steps {
     }
   }
 
-  /** `run` for a routine. */
+  /** Does the same as `run`, as a routine. */
   wait<T>(vm: VmId, name: StepName, work: Work<T>): Routine<T> {
     return waitFor((done) => this.run(vm, name, work, done))
   }
@@ -177,13 +196,13 @@ export class Steps {
     return this.#stepsOf(vm).some((step) => step.isLate && step.name === name)
   }
 
-  /** A late step that may still change the guest or its files, for people. */
+  /** Describes, for operators, a step that is past its deadline and may still change the guest or its files. */
   lateOf(vm: VmId): string | undefined {
     const step = this.#stepsOf(vm).find(({ isLate, name }) => isLate && STEPS[name][1] !== 'none')
     return step && hangs(step)
   }
 
-  /** The step that holds the VM up, for people; undefined while all are in time. */
+  /** Describes, for operators, the slow step that holds the VM up. Returns undefined while all steps are on time. */
   slowOf(vm: VmId): string | undefined {
     const nowMs = this.#clock.nowMs()
     const step = this.#stepsOf(vm).find(({ isLate, sinceMs }) => isLate || nowMs - sinceMs > SLOW_MS)
@@ -191,7 +210,7 @@ export class Steps {
     return step.isLate ? hangs(step) : `${STEPS[step.name][0]} has taken more than ${SLOW_MS / 1_000} s`
   }
 
-  /** What the driver does for the VM's start, for people. */
+  /** Describes, for operators, the driver's current work on the VM's start. */
   workOf(vm: VmId): string | undefined {
     const work = this.#stepsOf(vm).some(({ name }) => OF_START.has(name)) ? this.#workOn(vm) : undefined
     return work && describeWork(work)
@@ -208,7 +227,7 @@ export class Steps {
     return this.#open.get(vm) ?? []
   }
 
-  /** @returns Whether it was open. */
+  /** Removes a step from the open steps, and returns whether it was among them. */
   #close(vm: VmId, step: Step): boolean {
     const all = this.#stepsOf(vm)
     const rest = all.filter((each) => each !== step)

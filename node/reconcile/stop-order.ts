@@ -1,12 +1,10 @@
-/**
- * In which order guests are shut down when their host goes down: a VM before those that it depends on. Pure.
- */
+/** Orders the shutdown of guests when their host goes down: each VM stops before the VMs that it depends on. */
 
 type Dependent = { readonly name: string; readonly dependsOn: readonly string[] }
 
 /**
- * Groups of VMs that can be shut down at the same time, the first group first. VMs that depend on each other in a circle
- * are in the last group.
+ * Returns, in order, the groups of VMs that can be shut down at the same time. VMs in a dependency cycle are in the
+ * last group.
  */
 export function stopOrder<V extends Dependent>(vms: readonly V[]): V[][] {
   const groups: V[][] = []

@@ -12,7 +12,7 @@ import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { userDataIn } from '../vm/withheld-user-data.ts'
 import type { Vms } from './vms.ts'
 
-/** A file whose VM was never created is deleted after a day. */
+/** A user data file whose VM was never created is deleted after a day. */
 const UNUSED_MS = 86_400_000
 
 export type UserDataDependencies = {
@@ -27,7 +27,7 @@ export type UserDataDependencies = {
 export const withholds = ({ mesh, site }: Pick<Agreement, 'mesh' | 'site'>): boolean =>
   mesh.level >= USER_DATA && site.level >= USER_DATA
 
-/** Called once the guests of this host are known. */
+/** Deletes old user data files that belong to no VM. Called once the guests of this host are known. */
 export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDataDependencies): void {
   for (const { vm, atMs } of userData.found) {
     const isUsed = vms.grantOf(vm) !== undefined || agreement.site.state.vms[vm] !== undefined
@@ -35,7 +35,10 @@ export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDa
   }
 }
 
-/** Called every few seconds. */
+/**
+ * Writes the user data in the specs of this host's VMs to files, and proposes its removal from the replicated state.
+ * Called every few seconds.
+ */
 export function extractUserData(
   { agreement, self, userData, vms }: UserDataDependencies,
   proposals: SingleFlight,
@@ -58,8 +61,9 @@ export function extractUserData(
 }
 
 /**
- * Searches the spec's text before it parses it, because most specs have no user data and this runs every few seconds. Empty user data, which
- * a VM restored from a backup may have, holds no secret and stays in the spec.
+ * Whether a spec contains user data. Searches the spec's text before it parses it, because most specs have no user data
+ * and this runs every few seconds. Empty user data, which a VM restored from a backup may have, holds no secret and
+ * stays in the spec.
  */
 const hasUserData = (vm: { readonly spec: string }): boolean =>
   vm.spec.includes('"cloudInit"') && Boolean(userDataIn(specOf(vm)))

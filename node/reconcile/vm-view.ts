@@ -1,4 +1,4 @@
-/** How this host reports one of its VMs. Pure. */
+/** Computes the state that this host reports for one of its VMs. The functions are pure. */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
@@ -13,7 +13,7 @@ import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 
-/** With `slow`, `why` names the step. */
+/** A VM as its host reports it. If `slow` is set, `why` names the slow step. */
 export type LocalView = VmMarks & {
   readonly state: LocalState | 'unknown'
   readonly why: string
@@ -37,13 +37,14 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   const state = stateOf(local)
   const marks = { ...marksOfGuest(local), ...deps.protectionOf(vm) }
   if (slow !== undefined) {
-    // While a late start may still bring a guest, the VM does not count as stopped.
+    // A start that is past its deadline may still produce a guest, so the VM does not count as stopped.
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
     return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
   const why =
     deps.blocked() ?? steps.workOf(vm) ?? (sources.plan(local).why || pauseOf(local) || barOf(local))
-  // A VM that is being deleted can neither be restored nor fail over, so its points and its copy are no way out.
+  // A VM that is being deleted can neither be restored nor fail over, so its recovery points and its copy are not
+  // reported as remedies.
   if (why === DISKS_LOST && local.grant?.deleting === true)
     return { state, why, epoch, lacksDisks: { hasPoint: false } }
   if (why === DISKS_LOST)
@@ -55,7 +56,8 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
       lacksDisks: { hasPoint: deps.hasPoint(vm) },
     }
   return {
-    // Reports are sampled, and may meet every attempt of a start that keeps failing. One failure, such as a crash, is not that.
+    // A start that keeps failing is shown as failed, because sampled reports could otherwise always catch it as
+    // starting. A single failure, such as a crash, does not count.
     state: state === 'starting' && local.failures > 1 ? 'failed' : state,
     why: local.failure === undefined ? why : reasonOf(local.failure),
     epoch,
@@ -63,7 +65,7 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   }
 }
 
-/** A VM that the site's log places here, though this host may not take a grant for it. */
+/** Returns the view of a VM that the site's log places here, although this host may not take a grant for it. */
 function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies): LocalView | undefined {
   const record = deps.recordOf(vm)
   if (record?.host !== deps.self) return undefined
@@ -87,6 +89,6 @@ function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
     : { ...marks, runsWith: { cpus, memoryMiB } }
 }
 
-/** Beside the name of the VM, which most sentences begin with. */
+/** Describes a failure for display beside the VM's name. The full text of a hypervisor failure would repeat that name. */
 const reasonOf = (failure: Failure): string =>
   failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)

@@ -1,15 +1,16 @@
 /**
- * Reconciles the VMs of this host: whenever something has changed, plan.ts compares each VM with what is wanted of it, and actions.ts
- * performs the result. What is wanted comes from the site's records. A host that boots cut off from its group uses its grants alone.
+ * Reconciles the VMs of this host. Whenever something has changed, plan.ts compares each VM with its desired state, and
+ * actions.ts performs the resulting operation. The desired state comes from the site's records. A host that boots cut
+ * off from its group uses its grants alone.
  *
- *     wanted-state.ts   what is wanted: grants and the input of the plan, from replicated records
- *     wishes.ts         what was asked of this host while its site had no majority
- *     local-vm.ts       what is here: the state of one VM on this host
+ *     wanted-state.ts   the desired state: grants and the input of the plan, from replicated records
+ *     wishes.ts         starts and stops that were requested of this host while its site had no majority
+ *     local-vm.ts       the actual state of one VM on this host
  *     plan.ts           the difference, as one operation
- *     actions.ts        performs it; grants.ts keeps its records on disk
- *     steps.ts          the deadline of each step; guest-search.ts that of the first one
- *     guest-events.ts   what a driver reports of a guest; vm-view.ts what this host reports of a VM
- *     moving-guests.ts  what moves do to guests
+ *     actions.ts        performs the operation; grants.ts keeps the records on disk
+ *     steps.ts          the deadline of each step; guest-search.ts has that of the initial search for guests
+ *     guest-events.ts   a driver's reports about a guest; vm-view.ts has this host's report about a VM
+ *     moving-guests.ts  the operations of moves on guests
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
@@ -67,9 +68,12 @@ type Ports = {
   readonly events: Events
 }
 
-/** For what changes without an event: back-offs that end, dependencies that start. */
+/**
+ * The interval of periodic reconciliation, for changes that have no event: backoffs that end, and dependencies that
+ * start.
+ */
 const RECONCILE_MS = 1_000
-/** For two synced writes on a busy disk. */
+/** The timeout for storing an offline start or stop (wishes.ts): enough for two synced writes on a busy disk. */
 const WISH_MS = 10_000
 
 export class Vms {
@@ -78,7 +82,7 @@ export class Vms {
   readonly #deps: Dependencies
   readonly #ports: Ports & Pick<ActionPorts, 'disks' | 'guests'>
   readonly #tasks: Tasks
-  /** It is never stopped, so a move that waits for disks or a machine gets its answer. */
+  /** This runner is never stopped, so a move that waits for disks or a machine gets its answer. */
   readonly #runner: Runner
   readonly #grants: Grants
   readonly #steps: Steps
@@ -116,7 +120,7 @@ export class Vms {
       events: ports.events,
       hasDisks: (grant) => this.#hasDisks(grant),
       written: (local, outcome) => {
-        // Its cards follow the grant, also where no operation does.
+        // The addresses of the VM's NICs follow the grant, so report a change even if no operation results.
         if (local.grant?.addresses !== undefined) deps.changed()
         if (outcome.ok) this.#advance(local)
         else noteFailure(local, outcome.failure, this.#ports)
@@ -162,7 +166,10 @@ export class Vms {
     ports.guests.onEvent(tasks.guard((event) => this.#onEvent(event)))
   }
 
-  /** `done` once running guests are found and reconciled, or their search is overdue. `started` only once they are. */
+  /**
+   * Starts reconciliation. Calls `started` once the running guests are found and reconciled. Calls `done` at that time
+   * too, or earlier if the search is overdue.
+   */
   start(started: () => void, done: () => void): void {
     this.find(done, () => {
       this.#isStarted = true
@@ -173,7 +180,10 @@ export class Vms {
     })
   }
 
-  /** Finds the guests that run already, without doing anything to them. `done` after `found`, or when the search is overdue. */
+  /**
+   * Finds the guests that run already, without doing anything to them. Calls `done` after `found`, or when the search
+   * is overdue.
+   */
   find(done: () => void, found = (): void => {}): void {
     const { events } = this.#ports
     const adopt = (machines: readonly Machine[]): void => {
@@ -196,7 +206,7 @@ export class Vms {
     })
   }
 
-  /** Guests go on. */
+  /** Stops reconciliation. The guests keep running. */
   stop(): void {
     this.#tasks.stop()
   }
@@ -214,7 +224,7 @@ export class Vms {
     for (const vm of [...this.#vms.keys()].toSorted()) this.#advance(this.#local(vm))
   }
 
-  /** The next operation of each VM, for `vm plan`. */
+  /** Returns the next operation of each VM, for `vm plan`. */
   plans(): { vm: string; operation: string; why: string }[] {
     return [...this.#vms.values()].map((local) => {
       const { kind, why } = this.#plan(local)
@@ -240,7 +250,7 @@ export class Vms {
     return this.#isStarted
   }
 
-  /** Whether `grants` is complete: none is being written. */
+  /** Whether the result of `grants` is complete: reconciliation has started, and no grant is being written. */
   get isSettled(): boolean {
     return this.#isStarted && this.#grants.isSettled
   }
@@ -253,12 +263,12 @@ export class Vms {
     return this.#vms.get(vm)?.machine
   }
 
-  /** The spec with which the guest that runs here was started. */
+  /** Returns the spec with which the VM's running guest was started. */
   startedSpec(vm: VmId): string | undefined {
     return this.#vms.get(vm)?.machine?.spec
   }
 
-  /** VMs whose QEMU runs as root. */
+  /** Returns the VMs whose QEMU runs as root. */
   rootGuests(): { name: string; why: string }[] {
     return [...this.#vms.values()].flatMap((local) =>
       local.machine?.whyRoot === undefined ? [] : [{ name: named(local).name, why: local.machine.whyRoot }],
@@ -269,22 +279,22 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.state === 'running'
   }
 
-  /** Whether the keeper has frozen its guest. */
+  /** Whether the keeper has frozen the VM's guest because its lease has ended. */
   isFrozen(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.paused === 'fenced'
   }
 
-  /** Whether its guest is held for a move. */
+  /** Whether the VM's guest is held for a move. */
   isHeld(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.state === 'held'
   }
 
-  /** The id of the renewal whose images this host has failed to download. */
+  /** Returns the id of the fleet's disk update whose images this host has failed to download. */
   unfetchedRenewal(vm: VmId): string | undefined {
     return this.#vms.get(vm)?.unfetched?.renewal
   }
 
-  /** Whether a guest of the VM exists here, or may. */
+  /** Whether the VM has a guest on this host, or a guest is being started. */
   hasGuest(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     return local?.machine !== undefined || local?.operation === 'start'
@@ -296,7 +306,7 @@ export class Vms {
     return local !== undefined && this.#compareDisks(local) === 'lost'
   }
 
-  /** Whether the VM has the disks of its grant, and its guest runs under that grant if it is wanted. */
+  /** Whether the VM has the disks of its grant and, if it is meant to run, its guest runs under that grant. */
   isAsGranted(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     if (local?.grant === undefined || local.operation !== undefined) return false
@@ -307,7 +317,10 @@ export class Vms {
       : compareEpochs(machine.epoch, grant.epoch) === 0
   }
 
-  /** Stores the disks for a recovery point. BUSY while they, or the guest, are about to change. A guest that is off starts afterwards. */
+  /**
+   * Captures the disks for a recovery point. Fails with BUSY while the disks or the guest are about to change. The
+   * start of a stopped guest waits for the capture.
+   */
   capture(
     vm: VmId,
     done: Done<{ disks: CapturedDisk[]; guest: 'off' | 'running' }>,
@@ -324,7 +337,7 @@ export class Vms {
     local.isRead = machine === undefined
     const captured: Done<CapturedDisk[]> = (outcome) => {
       local.isRead = false
-      // A guest that was ended meanwhile has taken its disks away.
+      // If the guest has ended during the capture, its disks were closed, so the failure is reported as BUSY.
       const isGone =
         !outcome.ok &&
         machine !== undefined &&
@@ -342,7 +355,10 @@ export class Vms {
     this.moving.captureRunning(vm, captured, { ...moment, isBesideMove })
   }
 
-  /** For `vm cp`. If the guest is off, the copy is an operation: nothing else works on the disks, and a start waits for it. */
+  /**
+   * Copies files for `vm cp`. If the guest is off, the copy is an operation: nothing else works on the disks, and a
+   * start waits for it.
+   */
   copyFiles(order: FileCopy, done: Done<GuestSocket>): void {
     const local = this.#local(order.vm.id)
     const { copy } = this.#ports.drivers.of(local.vm)
@@ -383,7 +399,7 @@ export class Vms {
     })
   }
 
-  /** Rises when the disks of a guest that is off may change. */
+  /** Returns a counter that rises whenever `vm cp` may change the disks of the stopped guest. */
   copiesOf(vm: VmId): number {
     return this.#vms.get(vm)?.copies ?? 0
   }
@@ -394,13 +410,13 @@ export class Vms {
     return grant !== undefined && this.#hasDisks(grant)
   }
 
-  /** Whether this host has given up an epoch of the VM for good. */
+  /** Whether this host has permanently given up an epoch of the VM. */
   hasGivenUp(vm: VmId, epoch: Epoch): boolean {
     const local = this.#vms.get(vm)
     return local !== undefined && hasGivenUp(local, epoch)
   }
 
-  /** The move to which the VM is promised under its current grant. */
+  /** Returns the move to which the VM is promised under its current grant. */
   promisedTo(vm: VmId): string | undefined {
     const local = this.#vms.get(vm)
     return local && promisedTo(local)
@@ -410,19 +426,22 @@ export class Vms {
     return this.#vms.get(vm)?.promise
   }
 
-  /** All promises of this host, also for VMs that left it long ago. */
+  /** Returns all promises of this host, including those for VMs that left long ago. */
   promises(): HolderPromise[] {
     return [...this.#vms.values()].flatMap(({ promise }) => promise ?? [])
   }
 
-  /** Moves that have made something here, and have not brought the VM. */
+  /** Returns the incoming moves that have created files here, but have not brought a grant. */
   arrivals(): { readonly vm: VmId; readonly m: string }[] {
     return [...this.#vms.values()].flatMap(({ vm, arrival, grant }) =>
       arrival === undefined || grant !== undefined ? [] : [{ vm, m: arrival.m }],
     )
   }
 
-  /** An operator asked to start or stop the VM: earlier failures, and a shutdown by the guest, no longer delay it. */
+  /**
+   * Clears a VM's backoff and its guest's own shutdown, so that neither delays an operator's request to start or stop
+   * it.
+   */
   resetFailures(vm: VmId): void {
     const local = this.#vms.get(vm)
     if (local === undefined) return
@@ -436,7 +455,10 @@ export class Vms {
     this.reconcile()
   }
 
-  /** `done` once the wish is on disk, in a grant of that epoch. */
+  /**
+   * Stores a start or stop that was requested while the site has no majority. Calls `done` once it is on disk, in a
+   * grant of the given epoch.
+   */
   wish({ epoch, name, vm }: Grant, wish: Wish, done: Done<void>): void {
     const local = this.#local(vm)
     let isWritten = false
@@ -451,7 +473,7 @@ export class Vms {
     this.#tasks.until(WISH_MS, look, (is) => done(is ? ok(undefined) : busy))
   }
 
-  /** Takes a grant from the mesh's log. It is on disk before anything is done under it. */
+  /** Takes a grant from the mesh's log. The grant is on disk before anything is done under it. */
   take(grant: Grant): void {
     const local = this.#local(grant.vm)
     const held = local.grant
@@ -468,7 +490,10 @@ export class Vms {
     if (grant !== undefined) this.#grants.save(local, grant)
   }
 
-  /** What a move has to wait for. A promise covers the epoch of the grant alone, so the grant has to be the newest. */
+  /**
+   * Names the work on the VM that a move must wait for, if any. A promise covers only the grant's epoch, so a move also
+   * waits until the grant is the newest.
+   */
   #busyWith(local: LocalVm): string | undefined {
     const busy =
       this.#search.awaitedBy(local.vm) ??
@@ -493,7 +518,8 @@ export class Vms {
     if (local.isRead) return { kind: 'none', why: 'its disks are being stored as a recovery point' }
     const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
-    // A download that fails does not keep the guest off: it runs on its present disks until the next attempt succeeds.
+    // A failed download for a disk update does not keep the guest off. The guest runs on its present disks until a
+    // later attempt succeeds.
     const startsFirst =
       local.unfetched &&
       machine === undefined &&
@@ -505,7 +531,7 @@ export class Vms {
     return plan(wanted, { machine, disks: this.#compareDisks(local), isFolderUnknown, images, renewal })
   }
 
-  /** Of disks that are as a confirmed grant has them. */
+  /** Returns the grant's pending disk update, but only if the grant is confirmed and the disks match it. */
   #openRenewal(local: LocalVm): Renewal | undefined {
     const { grant, vm } = local
     if (grant?.renewal === undefined || grant.renewal.id === this.#ports.disks.renewalOf(vm)) return undefined
@@ -531,7 +557,10 @@ export class Vms {
     return grant?.made !== true || match === 'current' || match === 'incomplete' ? match : 'lost'
   }
 
-  /** Disks are stale after a restore of the host from a backup. An unproven record may itself be older than the disks. */
+  /**
+   * Compares the disks on this host with the grant. Disks are stale after the host was restored from a backup. They
+   * count as current if the site's record is unproven, because that record may itself be older than the disks.
+   */
   #compareFound(local: LocalVm): DiskMatch {
     const { vm, grant } = local
     const madeFrom = this.#ports.disks.madeFrom(vm)
@@ -560,19 +589,20 @@ export class Vms {
     if (isGone && hasGivenUp(local, epoch) && !this.#ports.disks.has(id)) this.#deps.proposeGone(id, epoch)
     const wish = openWish(local.grant, record)
     if (wish !== undefined) return this.#deps.proposeWish(id, wish)
-    // The record says it now. When it changes to `running` again, an operator wants the VM started.
+    // Once the record says `stopped`, the local flag is not needed. When the record changes to `running` again, an
+    // operator wants the VM started.
     if (record.wanted === 'stopped') local.hasPoweredOff = false
     if (local.hasPoweredOff && record.move === undefined) this.#deps.proposeStopped(id)
   }
 
-  /** A promise is void once its move is cancelled. */
+  /** Deletes the VM's promise if its move was cancelled. */
   #checkPromise(local: LocalVm): void {
     const m = local.promise?.m
     if (m !== undefined && this.#deps.moveOutcome(local.vm, m) === 'cancelled')
       this.#grants.deletePromise(local)
   }
 
-  /** Performs the next operation of a VM, then the one after it. */
+  /** Performs the next operation of a VM, and continues with the following operation after each success. */
   #advance(local: LocalVm): void {
     const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
     if (!this.#isStarted || this.#tasks.isStopped || isBusy || this.#deps.blocked() !== undefined) return
@@ -591,7 +621,7 @@ export class Vms {
     this.#deps.changed()
     this.#runner.run(ACTIONS[kind](local, this.#actionPorts), (outcome) => {
       local.operation = undefined
-      // What has failed before a restore says nothing about the VM after it.
+      // A failure from before a restore says nothing about the restored VM, so it is not counted.
       if (outcome.ok || origin !== local.grant?.origin?.id) Object.assign(local, NO_FAILURES)
       else if (kind !== 'fetch' || !needsNoImages(local)) noteFailure(local, outcome.failure, this.#ports)
       if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named(local), why })
@@ -600,7 +630,10 @@ export class Vms {
     })
   }
 
-  /** A step has ended after its deadline. A guest that it has started is treated like any other: the plan ends it if it is not wanted. */
+  /**
+   * Handles a step that has ended after its deadline. A guest that the step has started is treated like any other
+   * guest: the plan stops it if it is not wanted.
+   */
   #returned(local: LocalVm, name: StepName, outcome: Outcome<unknown>): void {
     if (this.#tasks.isStopped) return
     if (outcome.ok) Object.assign(local, NO_FAILURES)
@@ -615,13 +648,16 @@ export class Vms {
     this.reconcile()
   }
 
-  /** A kill does not wait for a guest that ignores its power button. The shutdown in progress ends with the guest. */
+  /**
+   * Kills the guest during a shutdown if the plan asks for a kill, which must not wait for a guest that ignores its
+   * power button. The shutdown in progress ends with the guest.
+   */
   #killIfPlanned(local: LocalVm): void {
     const { kind, why } = this.#plan(local)
     if (kind !== 'kill') return
     local.operation = kind
     this.#ports.events.record('vm-operation', { ...named(local), operation: kind, why })
-    // If it fails, the shutdown times out, and the plan is followed again.
+    // If the kill fails, the shutdown times out, and the plan is followed again.
     this.#ports.guests.kill(local.vm, () => {})
   }
 
@@ -633,7 +669,7 @@ export class Vms {
     }
     if (event.kind === 'changed') {
       const { machine } = event
-      // A guest that has arrived is new to this host.
+      // A held guest may have just arrived by a move, so its local state is created if necessary.
       const local = machine.state === 'held' ? this.#local(machine.vm) : this.#vms.get(machine.vm)
       if (local !== undefined && noteChange(local, machine, events)) this.#deps.changed()
     }

@@ -1,6 +1,7 @@
 /**
- * Derives what is wanted of a VM on this host from the records of the site's group and the mesh's, and from this host's grant. Pure:
- * the rules by which a grant follows the site's log, and the input of plan.ts.
+ * Derives the desired state of a VM on this host from the records of the site's and the mesh's groups, and from this
+ * host's grant. It has the rules by which a grant follows the site's log, and makes the input of plan.ts. The functions
+ * are pure.
  */
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
@@ -21,77 +22,96 @@ import type { Origin } from '../../protocols/points.ts'
 import { volumesOf } from '../state/volumes.ts'
 import { whyBarred } from '../vm/barred.ts'
 
-/** With an `id` it is made once. Without `keepMs` it stays. */
+/** The options of a snapshot. A snapshot with an `id` is made only once. A snapshot without `keepMs` never expires. */
 export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
   readonly self: PeerId
-  /** Id of this boot of the machine. */
+  /** The id of the machine's current boot. */
   readonly boot: string
-  /** The record of a VM in the site's group. */
+  /** Returns the record of a VM in the site's group. */
   recordOf(vm: VmId): SiteVm | undefined
-  /** Records of the VMs that the site's group places on this host. */
+  /** Returns the records of the VMs that the site's group places on this host. */
   placedHere(): SiteVm[]
-  /** How far this host has applied the site's log. */
+  /** Returns how far this host has applied the site's log. */
   position(): LogPosition
-  /** The epoch under which a VM is at home in another site, or was deleted by another host. */
+  /** Returns the epoch under which a VM is at home in another site, or was deleted by another host. */
   endedUnder(vm: VmId): Epoch | undefined
   /** Whether the site's log was recovered, and all hosts have presented their grants to it. */
   isRecoveryComplete?(): boolean
   /** Whether the grant has a change of disks that a recovered log has yet to learn. */
   hasUnpresentedDisks?(grant: Grant): boolean
-  /** Why no VM may be started or stopped: the data folder is not this peer's, or was replaced and its groups are not heard yet. */
+  /**
+   * Returns why no VM may be started or stopped: the data folder is not this peer's, or it was replaced and this peer
+   * has not heard from its groups yet.
+   */
   blocked(): string | undefined
-  /** A spare has taken the place of this host. */
+  /** Whether a spare has replaced this host. */
   readonly isReplaced?: () => boolean
-  /** Why this VM may not be started though there is a grant: the grant came with a replaced data folder. */
+  /** Returns why the VM may not be started despite its grant, which came with a replaced data folder. */
   whyUnconfirmed(vm: VmId): string | undefined
-  /** Why no grant may be taken from a group's record with that epoch. */
+  /** Returns why no grant may be taken from a group's record with this epoch. */
   unproven(group: 'site' | 'mesh', epoch: Epoch): string | undefined
-  /** Whether the outcome of the move that carried a guest here is still open. `attempt`: as the machine names it. */
+  /** Whether the move that brought a guest here is still undecided. `attempt` is the name in the machine's `arrived`. */
   isAwaited(vm: VmId, attempt: string): boolean
   /** Whether a move controls the guest. */
   isMoving(vm: VmId): boolean
   moveOutcome(vm: VmId, m: string): 'taken' | 'cancelled' | undefined
-  /** Whether move `m` to this host is over without having brought the VM, and no other one uses what it has made. */
+  /** Whether move `m` to this host has ended without bringing the VM, and no other move uses its files. */
   isAbandoned(vm: VmId, m: string): boolean
-  /** The first of these VMs that is not seen running. */
+  /** Returns the first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
-  /** How well the VM's recovery points protect it, for its view. */
+  /** Returns how well the VM's recovery points protect it, for the VM's view. */
   protectionOf(vm: VmId): VmMarks
   /** Whether this host holds a recovery point of the VM. */
   hasPoint(vm: VmId): boolean
-  /** Why no guest may start: it would write without its synchronous copy (node/features/failover/pairing/). */
+  /**
+   * Returns why the guest may not start yet: it would write without its synchronous copy
+   * (node/features/failover/pairing/).
+   */
   whyPaired(grant: Grant): string | undefined
-  /** For work that needs the guest without that copy. @returns What to call in place of `done`; undefined after `done` has got BUSY. */
+  /**
+   * Begins work that needs the guest to be without its synchronous copy.
+   *
+   * @returns The callback to use in place of `done`, or undefined if `done` has been called with BUSY.
+   */
   whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined
-  /** Whether this host has taken the VM with a synchronous copy, which `promoteCopy` turns into its disks. */
+  /** Whether this host has taken over the VM with a synchronous copy, which `promoteCopy` turns into the VM's disks. */
   hasTakenCopy(grant: Grant): boolean
   promoteCopy(grant: Grant, done: Done<void>): void
-  /** Before disks are made from a recovery point. `done` with their UEFI variables. */
+  /** Reads a recovery point before disks are made from it. Calls `done` with the point's UEFI variables. */
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
-  /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
+  /** Records the just captured disks of a stopped guest as a snapshot. Calls `done` with the snapshot's name. */
   keepSnapshot(grant: Grant, disks: DiskState, terms: SnapshotTerms, done: Done<string>): void
-  /** The guest has stopped for its move, or is to run here: its packets follow at once (node/features/networks/routing/). */
+  /**
+   * Redirects the guest's packets at once, when it has stopped for its move or is about to run here
+   * (node/features/networks/routing/).
+   */
   steer(vm: VmId, hasStopped: boolean): void
-  /** `done` when this host can get the packets of a guest that is to come from that host. */
+  /**
+   * Prepares the NICs of a guest that will come from the host `from`. Calls `done` when this host can receive the
+   * guest's packets.
+   */
   readyCards(vm: VmId, from: PeerId, done: () => void): void
-  /** Whether a move needs the guest and its disks for itself. */
+  /** Whether a move needs exclusive use of the guest and its disks. */
   isHandedOver(vm: VmId): boolean
-  /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */
+  /**
+   * Proposes that a guest which has shut itself down stays off. Like `proposeGone`, it is called until the entry is
+   * committed.
+   */
   proposeStopped(vm: VmId): void
   proposeWish(vm: VmId, wish: Wish): void
-  /** A deleted VM has no guest, disks or grant any more. */
+  /** Reports to the site's log that a deleted VM has no guest, disks or grant any more. */
   proposeGone(vm: VmId, epoch: Epoch): void
   changed(): void
 }
 
-/** After this a VM starts without the one that it depends on. */
+/** The longest time that a VM's start waits for a VM that it depends on. */
 const DEPENDENCY_MS = 300_000
 
-/** The grant that follows from the record of a VM placed here; undefined when this host's grant is up to date. */
+/** Returns the grant that follows from the record of a VM placed here, or undefined if this host's grant is up to date. */
 export function grantFrom(record: SiteVm, local: LocalVm, at: LogPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
@@ -101,12 +121,16 @@ export function grantFrom(record: SiteVm, local: LocalVm, at: LogPosition): Gran
   if (held === undefined) return next
   const newer = compareEpochs(next.epoch, held.epoch)
   if (newer < 0) return undefined
-  // After a restart the log is replayed. Until it is as far as the grant, the grant is newer than the record.
+  // After a restart the log is replayed. Until the replay reaches the grant's index, the grant is newer than the
+  // record.
   if (newer === 0 && isBefore(at, held)) return undefined
   return sameGrant(held, next) ? undefined : next
 }
 
-/** False for logs of different generations, whose positions cannot be compared. */
+/**
+ * Whether a log position lies before the grant's. Returns false for different generations, whose positions cannot be
+ * compared.
+ */
 function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   const heldIndex = held.index ?? 0
   const isSameLog =
@@ -114,7 +138,7 @@ function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
   return isSameLog && index < heldIndex
 }
 
-/** A new log position alone is no reason to write. */
+/** Whether two grants are equal apart from their log positions. A new position alone is no reason to write a grant. */
 const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.disks.length === b.disks.length &&
@@ -122,7 +146,7 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   a.wish?.atMs === b.wish?.atMs &&
   isSameRecord(a, b)
 
-/** The input of plan.ts. */
+/** Returns the VM's desired state, as the input of plan.ts. */
 export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wanted {
   const record = deps.recordOf(local.vm)
   const agreed = highestEpoch(record, deps.endedUnder(local.vm), deps.self)
@@ -146,8 +170,9 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
 }
 
 /**
- * The source resumes the guest only after the move is cancelled, and keeps its memory until the destination confirms that it has the VM.
- * The destination resumes it only after the take is committed, under the new epoch.
+ * Decides the fate of a guest that is held for a move. The source resumes the guest only after the move is cancelled,
+ * and keeps its memory until the destination confirms that it has the VM. The destination resumes it only after the
+ * take is committed, under the new epoch.
  */
 function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local
@@ -157,14 +182,17 @@ function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): 
     const m = moveOfAttempt(arrived)
     const outcome = deps.moveOutcome(vm, m)
     if (outcome === 'cancelled') return 'void'
-    // The grant is written after the take. A wake that a crash interrupted has noted its epoch already.
+    // The grant is written only after the take is committed. Equal epochs count too, because a wake that a crash
+    // interrupted has already given the machine the new epoch.
     if (isTaken(grant, machine)) return 'ours'
-    // After a restart the logs are applied again from an older state. That they lack the move does not show that it is over.
+    // After a restart the logs are replayed from an older state, so a move that is missing from them is not necessarily
+    // over.
     const isOpen = local.arrival?.m === m ? !deps.isAbandoned(vm, m) : deps.isAwaited(vm, arrived)
     return outcome === 'taken' || isOpen ? 'waits' : 'void'
   }
   const m = promisedTo(local)
-  // The logs keep the newest move only: after later ones the take shows in the epoch.
+  // The replicated state keeps only a VM's newest move. After later moves, only the higher epoch shows that this move
+  // was committed.
   const hasLeft = agreed !== undefined && !agreed.here && compareEpochs(agreed.epoch, machine.epoch) > 0
   if (m !== undefined) {
     const isGone = hasLeft || deps.moveOutcome(vm, m) === 'taken'
@@ -182,7 +210,7 @@ function highestEpoch(record: SiteVm | undefined, ended: Epoch | undefined, self
   return record && { epoch: record.epoch, here: record.host === self }
 }
 
-/** The first reason to delay a start. */
+/** Returns the first reason to delay the VM's start, if any. */
 function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): string | undefined {
   const { grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
@@ -204,7 +232,7 @@ export function awaitsOperator({ boot, grant, isStartRequested }: LocalVm, deps:
   return grant.boot !== '' && grant.boot !== deps.boot && !specOf(grant).autostart
 }
 
-/** Since when a VM that it depends on does not run. */
+/** Returns the time since which the VM has waited for a dependency, or 0 if all its dependencies run. */
 export function waitingSince({ grant, waitingSinceMs }: LocalVm, deps: Dependencies, nowMs: number): number {
   if (grant === undefined || deps.unmetDependency(specOf(grant).dependsOn) === undefined) return 0
   return waitingSinceMs || nowMs

@@ -1,8 +1,9 @@
 /**
- * A *wish*: a start or stop that was asked of this host while its site had no majority. It is part of the grant, where it takes the place
- * of the log's wanted state until the log has it, or has a later one. Pure.
+ * A *wish* is a start or stop that was requested of this host while its site had no majority. It is stored in the
+ * grant, and overrides the log's desired state until the log has this command or a later command. The functions are
+ * pure.
  *
- * The rule: the later command counts (`vm-want` with `isWish`). A new epoch ends a wish, and so does a deletion.
+ * The later command wins (`vm-want` with `isWish`). A new epoch ends a wish, and so does the VM's deletion.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { Grant } from '../../storage/records.ts'
@@ -12,11 +13,14 @@ export type Wish = NonNullable<Grant['wish']>
 
 export const withWish = (grant: Grant, wish: Wish): Grant => ({ ...grant, wanted: wish.wanted, wish })
 
-/** The time of a new wish: after every command that this host knows of, whatever its clock says. */
+/**
+ * Returns the timestamp of a new wish. It is later than every command that this host knows of, even if the host's clock
+ * is behind.
+ */
 export const wishTime = (wallMs: number, { wish }: Grant, { askedMs = 0 }: SiteVm): number =>
   Math.max(Math.round(wallMs), askedMs + 1, (wish?.atMs ?? 0) + 1)
 
-/** The wish that the log has yet to decide. */
+/** Returns the grant's wish if the site's log has not decided on it yet. */
 export function openWish(grant: Grant | undefined, record: SiteVm): Wish | undefined {
   const wish = grant?.wish
   if (grant === undefined || wish === undefined || record.deleting) return undefined

@@ -1,4 +1,4 @@
-/** The words for a site's monthly budget, in lists, problems and alerts. */
+/** Describes a site's monthly traffic budget for lists, problems and alerts. */
 import type { SiteView } from './views.ts'
 
 type Budget = NonNullable<SiteView['budget']>
@@ -10,16 +10,16 @@ const STATES: Readonly<Record<Budget['state'], { readonly short: string; readonl
   spent: { short: ', used up', site: 'has used up' },
 }
 
-/** 2 GB a month, used up */
+/** Returns a short text such as "2 GB a month, used up". */
 export const budgetText = ({ bytes, overdrawsUntil, state }: Budget): string =>
   `${sizeOf(bytes)} a month${STATES[state].short}${overdrawsUntil ? `, may be exceeded until ${minuteOf(overdrawsUntil)}` : ''}`
 
-/** mast has used up its monthly budget of 2 GB */
+/** Returns a sentence such as "mast has used up its monthly budget of 2 GB". */
 export const budgetSentence = (site: string, { bytes, state }: Budget): string =>
   `${site} ${STATES[state].site} its monthly budget of ${sizeOf(bytes)}`
 
 export const minuteOf = (iso: string): string => `${iso.slice(0, 16).replace('T', ' ')} UTC`
 
-/** In the units of providers. */
+/** Formats bytes in decimal MB or GB, as Internet providers do. */
 export const sizeOf = (bytes: number): string =>
   bytes < 1e9 ? `${Number((bytes / 1e6).toFixed(3))} MB` : `${Number((bytes / 1e9).toFixed(2))} GB`

@@ -9,8 +9,11 @@ export type FoundVm = Named & { readonly id: VmId; readonly siteId: string; read
 export type Call<P = object> = {
   readonly method: string
   readonly params: P
-  /** How often it was passed on already. */
+  /** The number of times that the request has been forwarded. */
   readonly hops: number
-  /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/follow-vm.ts). */
+  /**
+   * The actual location of the request's VM, if this peer's copies of the state have it elsewhere
+   * (node/api/follow-vm.ts).
+   */
   readonly found?: FoundVm
 }

@@ -1,4 +1,4 @@
-/** Why a VM goes to one site and not to another. */
+/** The schema of the explanation why a VM goes to one site and not to another. */
 import { z } from 'zod'
 
 export const choiceView = z.object({

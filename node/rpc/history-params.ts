@@ -1,10 +1,10 @@
-/** What operators and peers may ask of the history of load. */
+/** The parameters with which operators and peers query the load history. */
 import { z } from 'zod'
 import { MEASURES, reachMs, TIERS } from './history-tiers.ts'
 
 const SPAN_MS_MAX = reachMs(TIERS[2])
 export const HOUR_MS = 3_600_000
-/** Of one VM or host: eight hours in steps of 10 s, 200 KB. */
+/** The most points in a query for one VM or host: eight hours in steps of 10 s, which is 200 KB. */
 export const POINTS_MAX = 2_880
 export const historyParams = z.strictObject({
   name: z.string().max(256).default(''),
@@ -25,12 +25,12 @@ export const historyParams = z.strictObject({
     .max(SPAN_MS_MAX / 1_000)
     .default(0),
 })
-/** What peers ask each other. */
+/** The history query that one peer sends to another. */
 export const historyQuestion = z.strictObject({
   endMs: z.int().min(0),
   stepMs: z.int().min(TIERS[0].stepMs),
   points: z.int().min(1).max(POINTS_MAX),
   measures: z.array(z.enum(MEASURES)).min(1).max(MEASURES.length),
-  /** `host`, or the id of a VM; absent: all. */
+  /** The subject to read: `host`, or the id of a VM. If absent, all subjects are read. */
   subject: z.string().max(64).optional(),
 })

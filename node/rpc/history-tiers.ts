@@ -1,37 +1,40 @@
-/** What is measured of this host and of each VM on it, and for how long at which resolution. Tables only. */
+/**
+ * The tables of the load history: what is measured of this host and each of its VMs, and how long it is kept at each
+ * resolution.
+ */
 
-/** The order is that of the values on disk: new ones go to the end. Unknown values are NaN. */
+/** The measures, in the order of the values on disk. Add new measures at the end. Unknown values are NaN. */
 export const MEASURES = [
-  /** Share of its CPUs that is busy; above 1 when QEMU works besides the guest. */
+  /** The busy share of the host's or VM's CPUs. For a VM it exceeds 1 when QEMU's own work adds to the guest's. */
   'cpu',
-  /** Share of its memory that is used. */
+  /** The used share of the host's or VM's memory. */
   'memory',
-  /** Share of its CPUs' time for which it waited for a CPU of the host; of a host, for its own hypervisor. */
+  /** The share of CPU time in which a VM waited for a CPU of its host, or a host waited for its own hypervisor. */
   'steal',
-  /** Bytes per second. */
+  /** Disk and network traffic are in bytes per second. */
   'diskRead',
   'diskWritten',
   'received',
   'sent',
-  /** Bytes in use on the file system of the data folder; of the host only. */
+  /** The bytes in use on the file system of the data folder. Only the host has this measure. */
   'diskUsed',
 ] as const
 
 export type Measure = (typeof MEASURES)[number]
-/** In the order of MEASURES. */
+/** One value for each measure, in the order of MEASURES. */
 export type Values = ArrayLike<number>
 
-/** `host`, or the id of a VM. */
+/** The thing that is measured: `host`, or the id of a VM. */
 export type Subject = string
 export const HOST: Subject = 'host'
 
 export type Tier = {
   readonly name: string
-  /** Time that one value covers. */
+  /** The time that one value covers. */
   readonly stepMs: number
-  /** Time that one record on disk covers. */
+  /** The time that one block, a record on disk, covers. */
   readonly blockMs: number
-  /** Records that are kept: the newest ones. */
+  /** The number of newest blocks that are kept. */
   readonly blocks: number
 }
 
@@ -39,13 +42,16 @@ const MINUTE = 60_000
 const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
-/** Each is the mean of the one before it. A block ends where a value of the next tier ends, or before. */
+/**
+ * The resolutions of the history. Each tier holds the means of the tier before it. A block ends no later than the next
+ * tier's value that it belongs to.
+ */
 export const TIERS = [
   { name: 'fine', stepMs: 10_000, blockMs: MINUTE, blocks: 1_440 },
   { name: 'middle', stepMs: 5 * MINUTE, blockMs: HOUR, blocks: 30 * 24 },
   { name: 'coarse', stepMs: HOUR, blockMs: DAY, blocks: 2 * 366 },
 ] as const satisfies readonly Tier[]
 
-/** How far back a tier reaches. */
+/** Returns how far back in time a tier reaches. */
 export const reachMs = ({ blockMs, blocks }: Tier): number => blockMs * blocks
 export const floorTo = (ms: number, stepMs: number): number => Math.floor(ms / stepMs) * stepMs

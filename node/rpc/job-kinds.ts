@@ -1,11 +1,14 @@
 /** The kinds of jobs, one row each. */
 
 type Row = {
-  /** What the CLI prints before the subject of a job that has succeeded. */
+  /** The words that the CLI prints before the subject of a job that has succeeded. */
   readonly done: string
-  /** It continues after a restart of its peer, so a command keeps waiting for it. */
+  /** Set if the job continues after a restart of its peer, so that a command keeps waiting for it. */
   readonly isLasting?: true
-  /** What to type after a restart has ended it. It may have taken effect before. */
+  /**
+   * Returns what the operator should type after a restart has ended the job. The job may have taken effect before the
+   * restart.
+   */
   readonly advice?: (subject: string) => string
 }
 

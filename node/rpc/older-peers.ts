@@ -1,8 +1,9 @@
 /**
- * Requests that peers of the second release take otherwise than they are meant, and how each is sent so that it has the same effect there.
+ * Sends the requests that peers of the second release would misinterpret in a form that has the intended effect there.
  *
- * Such a peer empties every map inside the `changes` of a `vm.set` that it passes on: a card loses its MAC address and its forwards. So
- * changes with a map travel with the option `intact`, which it refuses. Then they go to the leader of its site, which passes nothing on.
+ * Such a peer empties every map inside the `changes` of a `vm.set` that it forwards, so a NIC would lose its MAC
+ * address and its forwarded ports. Changes with a map are therefore sent with the option `intact`, which such a peer
+ * refuses. They then go straight to the leader of its site, which forwards nothing.
  */
 import { HOPS_MAX } from '../../protocols/ask/messages.ts'
 import type { Failure } from '../../protocols/errors.ts'
@@ -10,15 +11,15 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { HealthView } from './views.ts'
 
-/** `hops`: how often the request was forwarded already. */
+/** Sends a request to a peer. `hops` is the number of times that the request has been forwarded. */
 export type Send = (peer: PeerId, method: string, params: unknown, done: Done<unknown>, hops: number) => void
 
 type Changing = { readonly changes?: object; readonly intact?: true }
 
-/** With this count, the receiver cannot pass the request on. */
+/** With this hop count, the receiver cannot forward the request. */
 const LAST_HOP = HOPS_MAX - 1
 
-/** `send`, for peers of any version. */
+/** Wraps `send` so that requests work with peers of any release. */
 export const toAnyVersion =
   (send: Send): Send =>
   (peer, method, params, done, hops) => {
@@ -33,7 +34,10 @@ export const toAnyVersion =
     send(peer, method, params, answered, hops)
   }
 
-/** For the answer to a request that this peer knows, and has passed on. The command would take this peer for the older one. */
+/**
+ * Rewords an UNSUPPORTED answer to a request that this peer knows and has forwarded. Otherwise the CLI would report
+ * this peer as the outdated peer.
+ */
 export function fromOlder(method: string, outcome: Outcome<unknown>): Outcome<unknown> {
   if (outcome.ok || outcome.failure.code !== 'UNSUPPORTED') return outcome
   const { what } = outcome.failure
@@ -43,7 +47,7 @@ export function fromOlder(method: string, outcome: Outcome<unknown>): Outcome<un
     : outcome
 }
 
-/** Refuses a request of another peer whose values an older peer has lost on the way. */
+/** Refuses a `vm.set` whose maps were emptied by a peer of an older release that forwarded it. */
 export function refusesEmptied(method: string, params: unknown): Failure | undefined {
   if (method !== 'vm.set' || (params as Changing).intact === true) return undefined
   return mapsIn(params as Changing).some((map) => Object.keys(map).length === 0) ? WOULD_BE_LOST : undefined
@@ -64,7 +68,10 @@ function sendIntact(send: Send, peer: PeerId, params: Changing, hops: number, do
   send(peer, 'vm.set', { ...plain, intact: true }, answered, hops)
 }
 
-/** An older peer takes these for mistakes of the operator. A newer one lists `network` among the kinds. */
+/**
+ * Matches an older peer's errors about newer spec keys, which it takes for mistakes of the operator. A newer peer's
+ * error about a NIC's `kind` lists `network`, and does not match.
+ */
 const NEWER_KEY =
   /^(placement|project|tags|services)(?=: unknown key)|^nics\[\d+\]\.(network(?=: unknown key)|kind(?=: (?!.*bridge\W+(or )?network)))/
 
@@ -75,7 +82,7 @@ function explained(outcome: Outcome<unknown>): Outcome<unknown> {
     : outcome
 }
 
-/** `follower` names the leader of its site. */
+/** Asks `follower` for the leader of its site, and sends the changes to that leader. */
 function sendToLeader(send: Send, follower: PeerId, params: Changing, done: Done<unknown>): void {
   const answered: Done<unknown> = (health) => {
     const members = health.ok ? (health.value as HealthView[]) : []
@@ -94,6 +101,6 @@ const isNotLeader = (outcome: Outcome<unknown>): boolean =>
 const isUnsupported = (outcome: Outcome<unknown>, what: string): boolean =>
   !outcome.ok && outcome.failure.code === 'UNSUPPORTED' && outcome.failure.what === what
 
-/** Values of `changes` that are maps, and maps in those that are lists. */
+/** Returns the values of `changes` that are maps, including maps inside lists. */
 const mapsIn = ({ changes = {} }: Changing): object[] =>
   (Object.values(changes).flat() as unknown[]).filter((each) => typeof each === 'object' && each !== null)

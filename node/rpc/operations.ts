@@ -1,6 +1,7 @@
 /**
- * Everything that can be asked of a running peer, one row each. The control socket serves every row, the status endpoint those
- * with a `path`, other peers those with `askers`. What peers ask each other without an operator is in peer-questions.ts.
+ * Everything that can be asked of a running peer, one row each. The control socket serves every row, the status
+ * endpoint serves the rows with a `path`, and other peers may call the rows with `askers`. Requests that only peers
+ * send to each other are in peer-questions.ts.
  *
  * To add an operation, write its row in operations/, and its handler in the table of its subject's file in node/api/.
  * Then say which project or site it concerns, in node/api/scopes/table.ts.
@@ -83,18 +84,21 @@ const rows = {
 
 export type Method = keyof typeof rows
 type Rows = typeof rows & typeof PEER_QUESTIONS
-/** Of an operation, or of a question between peers. */
+/** The name of an operation, or of a request between peers. */
 export type RequestName = keyof Rows
-/** As a handler gets them, with their defaults. */
+/** A request's parameters as its handler gets them, with the defaults filled in. */
 export type Params<M extends RequestName> = z.output<Rows[M]['params']>
-/** As a program gives them. */
+/** A request's parameters as a client gives them, in which keys with defaults are optional. */
 export type Given<M extends RequestName> = z.input<Rows[M]['params']>
-/** As a peer sends them. It may be asking itself, where nothing fills in defaults. */
+/**
+ * A request's parameters as a peer sends them. They must be complete, because nothing fills in defaults when a peer
+ * calls itself.
+ */
 export type Asked<M extends RequestName> = Frozen<Params<M>>
 export type Answer<M extends RequestName> = z.output<Rows[M]['answer']>
 export type CallOf<M extends RequestName> = Call<Params<M>>
 type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T
-/** What the envelope of an answer says it holds, which the CLI prints by. */
+/** The `kind` in the envelope of an operation's answer, by which the CLI chooses how to print it. */
 export type KindOf<M extends Method> = (typeof rows)[M]['kind']
 
 export const OPERATIONS: Readonly<Record<Method, Operation>> = rows

@@ -1,4 +1,7 @@
-/** What peers ask each other for themselves, one row each. To an operator these do not exist. */
+/**
+ * The internal requests between peers, called questions, with one row each. Operators cannot send them. In the comments
+ * below, "this peer" is the peer that answers.
+ */
 import { z } from 'zod'
 import { SIGNER_QUESTIONS } from './operations/signers.ts'
 import {
@@ -47,12 +50,12 @@ const forwardedDigests = z.object({
 
 type PeerQuestion = {
   readonly params: z.ZodType
-  /** Of every version. Fields that it does not name are dropped. */
+  /** The schema of the answer, which must accept the answers of every release. Fields that it does not name are dropped. */
   readonly answer: z.ZodType
   readonly askers: Askers
-  /** Named in the journal with the peer that asks. */
+  /** Set if the request changes something. The journal then records it with the requesting peer. */
   readonly changes?: true
-  /** The same. */
+  /** Set if the answer holds a secret. The journal then records the request with the requesting peer. */
   readonly secret?: true
 }
 
@@ -65,12 +68,12 @@ const arriving = {
   vm: z.string().max(64),
   name: z.string().min(1).max(NAME_LENGTH_MAX),
   spec: z.string().max(SPEC_BYTES_MAX),
-  /** Null: the leader chooses one. */
+  /** The destination host, or null to let the site's leader choose. */
   host: z.string().max(64).nullable(),
   epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
-  /** Total size of its disks. */
+  /** The total size of the VM's disks. */
   bytes: z.number().min(0),
-  /** What they count for in a quota. Only a mesh with projects sends it. */
+  /** The size with which the VM's disks count against a quota. Only a mesh with projects sends it. */
   diskMiB: z
     .int()
     .min(0)
@@ -109,7 +112,7 @@ export const PEER_QUESTIONS = {
   ...BACKUP_QUESTIONS,
   ...BALANCE_QUESTIONS,
   ...PAIR_QUESTIONS,
-  /** Room for a VM that moves to this site. */
+  /** Reserves capacity for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({
       m: z.string().length(26),
@@ -119,13 +122,13 @@ export const PEER_QUESTIONS = {
     askers: 'home',
     changes: true,
   },
-  /** Whether a VM can move to this site, and to which host. Nothing changes. */
+  /** Checks whether a VM can move to this site, and to which host. It changes nothing. */
   'move.check': {
     params: z.strictObject({
       ...arriving,
-      /** The VM's host, which is not chosen. */
+      /** The VM's present host, which is never chosen. */
       from: z.string().max(64),
-      /** The members of its `together` groups that move after it. */
+      /** The members of the VM's `together` groups that will move after it. */
       followers: z
         .array(z.strictObject({ id: arriving.vm, name: arriving.name, spec: arriving.spec, bytes: count }))
         .max(SITE_VMS_MAX)
@@ -134,7 +137,7 @@ export const PEER_QUESTIONS = {
     answer: chosenHost,
     askers: 'home',
   },
-  /** Whether a VM can run on this host as it is now. */
+  /** Checks whether a VM can run on this host in the host's present state. */
   'move.check-host': {
     params: z.strictObject({
       vm: z.string().max(64),
@@ -142,26 +145,29 @@ export const PEER_QUESTIONS = {
       engine: z.strictObject({ driver: z.string().max(16), version: z.string().max(32) }).optional(),
     }),
     answer: z.object({
-      /** Why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. */
+      /**
+       * The reason why the guest must be off during the move. It is empty if a live move is possible, and absent if the
+       * request has no `engine`.
+       */
       whyCold: z.string().optional(),
-      /** This host knows `guest.check`. */
+      /** Whether this host supports `guest.check`. */
       checks: z.boolean().optional(),
-      /** It leaves a guest paused or off; earlier versions do not. */
+      /** Set if this host leaves an arriving guest paused or off, as it was at the source. Older releases do not. */
       keepsRest: z.literal(true).optional(),
-      /** Its own on the VM's bridges. */
+      /** This host's own addresses on the VM's bridges. */
       addresses: z.record(z.string(), z.array(z.string()).readonly().optional()).optional(),
-      /** The source checks it, and compares the guest's CPU with it. */
+      /** The description of this host's platform. The source validates it, and compares the guest's CPU with it. */
       platform: z.unknown().optional(),
     }),
     askers: 'home',
   },
-  /** Whether a VM that has moved to this host does its work. */
+  /** Runs a move's checks on a VM that has moved to this host. */
   'guest.check': {
     params: z.strictObject({ name: z.string().regex(VM_ID), checks: checkTexts }),
     answer: z.object({ results: z.array(z.string()) }),
     askers: 'source',
   },
-  /** What a move of these images to this host would send. */
+  /** Estimates the data that a move of these images to this host would send. */
   'move.cost': {
     params: z.strictObject({
       vm: z.string().max(64),
@@ -172,7 +178,10 @@ export const PEER_QUESTIONS = {
     answer: z.object({
       wireBytes: z.number(),
       comparedBytes: z.number(),
-      /** Of `wireBytes`, chunks that were not compared in time and count as whole. An older peer does not report it. */
+      /**
+       * The part of `wireBytes` that comes from chunks that were not compared in time and count as whole. An older peer
+       * does not report it.
+       */
       unsureBytes: z.number().optional(),
       /** This is the slowness of the answering host (node/base/slowness.ts). An older peer does not report it. */
       slowness: z.number().positive().optional(),
@@ -180,13 +189,16 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'home',
   },
-  /** The site's leader is about to place a VM on this host. */
+  /** Stores the user data of a VM that the site's leader is about to place on this host. */
   'user-data.keep': {
     params: z.strictObject({ name: z.string().regex(VM_ID), userData: z.string().max(USER_DATA_LENGTH_MAX) }),
     answer: z.unknown(),
     askers: 'site',
   },
-  /** The disks that this host has of a VM. Absent while it has none, is changing them, or goes by another spec than this one. */
+  /**
+   * Returns the disks that this host has of a VM. They are absent while the host has none, is changing them, or follows
+   * another spec than `spec`.
+   */
   'vm.disks': {
     params: z.strictObject({ name: z.string().regex(VM_ID), spec: z.string().max(SPEC_BYTES_MAX) }),
     answer: z.object({
@@ -214,13 +226,16 @@ export const PEER_QUESTIONS = {
     answer: z.unknown(),
     askers: 'site',
   },
-  /** The destination of a move gives them to the disks that it makes. Empty when the VM has none, or if their SHA-256 is `unless`. */
+  /**
+   * Returns a VM's UEFI variables, which the destination of a move stores with the new disks. The answer is empty if
+   * the VM has none, or if their SHA-256 equals `unless`.
+   */
   'vm.variables': {
     params: z.strictObject({ name: z.string().regex(VM_ID), unless: z.hash('sha256').optional() }),
     answer: z.object({ variables: z.string() }),
     askers: 'destination',
   },
-  /** The jobs of this peer, newest first. `ofSite`: also those that it knows of its site. */
+  /** Lists this peer's jobs, the newest first. With `ofSite`, it includes the jobs of its site that it knows. */
   'job.page': {
     params: z.strictObject({
       ofSite: z.boolean(),
@@ -230,35 +245,41 @@ export const PEER_QUESTIONS = {
     answer: z.object({ jobs: z.array(jobView), hasMore: z.boolean() }),
     askers: 'mesh',
   },
-  /** A plan for VMs of this site that was typed at another, as JSON (node/state/plans.ts). */
+  /**
+   * Stores a plan for this site's VMs that an operator has ordered at another site. The plan is JSON
+   * (node/state/plans.ts).
+   */
   'plan.store': {
     params: z.strictObject({ plan: z.string().max(2 * COMMAND_BYTES_MAX) }),
     answer: job,
     askers: 'mesh',
     changes: true,
   },
-  /** A move that no peer runs, by the id of its job or by its VM. */
+  /** Looks up a recorded move that no peer is running, by the id of its job or by its VM. */
   'job.recorded': {
     params: named,
     answer: z.object({ job: z.custom<JobView>().optional() }),
     askers: 'mesh',
   },
-  /** The VM of this site that a name means, for a peer that has not heard of it yet. */
+  /** Looks up a VM of this site by name or id, for a peer that has not heard of the VM yet. */
   'vm.find': {
     params: named,
     answer: z.object({
       vm: foundVm.optional(),
-      /** For an id: the VMs of its machine (node/vm/twins.ts) that the site has, and those that it has deleted. */
+      /**
+       * In a lookup by id, the site's VMs with the same machine identity (node/vm/twins.ts). `deleted` lists such VMs
+       * that the site has deleted.
+       */
       twins: z.array(foundVm.extend({ isActive: z.boolean() })).optional(),
       deleted: z.array(z.string().regex(VM_ID)).optional(),
-      /** For an id: a host that has not reported its VMs since the log was recovered, and may have one of that machine. */
+      /** In a lookup by id, a host that has not reported its VMs since the log was recovered, and so may have a twin. */
       unheard: z.string().max(128).optional(),
-      /** No leader has confirmed that the log is current. */
+      /** Set if no leader has confirmed that this peer's log is current. */
       isStale: z.boolean().optional(),
     }),
     askers: 'mesh',
   },
-  /** VMs that gossip leaves out. */
+  /** Lists a page of the VMs of this host or site, for VMs that gossip leaves out. */
   'vm.page': {
     params: z.strictObject({
       of: z.enum(['host', 'site']),
@@ -267,15 +288,15 @@ export const PEER_QUESTIONS = {
     answer: vmPage,
     askers: 'mesh',
   },
-  /** Digests of other sites that the asking peer has missed. */
+  /** Returns the digests of other sites that the caller has missed. */
   'digests.read': {
     params: z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) }),
     answer: forwardedDigests,
     askers: 'mesh',
   },
-  /** The digest of the peer's own site with the load of now, while an operator looks at it. */
+  /** Returns the digest of this peer's site with the current load. Peers ask for it while an operator looks at the site. */
   'digests.fresh': { params: nothing, answer: forwardedDigests, askers: 'mesh' },
-  /** The load of a host and its VMs over time. */
+  /** Returns the load history of this host and its VMs. */
   'history.read': {
     params: historyQuestion,
     answer: z.object({ series: z.record(z.string(), seriesView) }),
@@ -286,7 +307,7 @@ export const PEER_QUESTIONS = {
     answer: z.object({
       ageMs: count,
       loads: z.record(z.string(), z.partialRecord(z.enum(MEASURES), z.number())),
-      /** Since the start of the VM on its host. */
+      /** Each VM's counters since its start on this host. */
       counters: z.record(
         z.string(),
         z.object({
@@ -300,7 +321,7 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** Between this peer and those that it is connected to. */
+  /** Returns the round-trip times between this peer and the peers that it is connected to. */
   'round-trips.read': {
     params: nothing,
     answer: z.object({
@@ -315,7 +336,7 @@ export const PEER_QUESTIONS = {
     answer: z.array(foundImage),
     askers: 'mesh',
   },
-  /** Deletes the copy that this peer has kept of a VM that has left it. */
+  /** Deletes the copy of the disks that this peer has kept of a VM that has moved away. */
   'kept.delete': {
     params: z.strictObject({
       vm: z.string().regex(VM_ID),
@@ -346,12 +367,12 @@ export const PEER_QUESTIONS = {
     params: z.strictObject({ group: z.string().min(1).max(96) }),
     answer: z.object({
       index: z.number(),
-      /** The leader of an older version does not say. */
+      /** The generation of the group's log. A leader of an older release does not send it. */
       generation: z.number().optional(),
     }),
     askers: 'mesh',
   },
-  /** Whether a group can have a leader while `without` has no vote in it, as far as this peer knows. */
+  /** Tells whether a group can elect a leader without the vote of the peer `without`, as far as this peer knows. */
   'raft.electable': {
     params: z.strictObject({ group: z.string().min(1).max(96), without: z.string().min(1).max(64) }),
     answer: z.object({ electable: z.boolean() }),
@@ -364,7 +385,7 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** At a deputy of a new token: opens its join listener. */
+  /** Asks a deputy of a new join token, a further peer that may admit with it, to open its join listener. */
   'token.listen': {
     params: nothing,
     answer: z.object({ addresses: z.array(z.string().min(1).max(256)).max(ADDRESSES_MAX) }),
@@ -385,7 +406,10 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** Its sole copies. With `handOver` a drained peer gives them away, and is asked again while it `isBusy`. `why`: some had to stay. */
+  /**
+   * Lists the data of which this peer has the only copy. With `handOver`, a drained peer gives that data to other
+   * peers, and the caller repeats the request while `isBusy` is set. `why` explains why some data had to stay.
+   */
   'peer.stores': {
     params: z.strictObject({ handOver: z.enum(['drain', 'removal']).optional() }),
     answer: z.object({
@@ -397,7 +421,7 @@ export const PEER_QUESTIONS = {
   },
 } as const satisfies Record<string, PeerQuestion>
 
-/** The answer of another peer, if it is one to that question. That to an operation passes as it is. */
+/** Validates another peer's answer against its row in PEER_QUESTIONS. The answer to an operation passes unchecked. */
 export function checkAnswer(method: string, answer: unknown): Outcome<unknown> {
   const checked = (PEER_QUESTIONS as Record<string, PeerQuestion>)[method]?.answer.safeParse(answer)
   if (checked?.success === false)

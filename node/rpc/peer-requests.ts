@@ -1,8 +1,8 @@
 /**
  * Sends requests to other peers, and answers theirs.
  *
- * A peer that does not serve `/godwit/ask/2` counts as one of the first release until its connection ends. It is asked over
- * `/godwit/ask/1`, and only what that release knows.
+ * A peer that does not serve `/godwit/ask/2` counts as a peer of the first release until its connection ends. It is
+ * asked over `/godwit/ask/1`, and gets only the requests which that release knows.
  */
 import { decodeAnswer, encodeAnswer, parseJson } from '../../protocols/ask/answers.ts'
 import { ASK, ask, FIRST_ASK, HOPS_MAX } from '../../protocols/ask/messages.ts'
@@ -19,10 +19,13 @@ import { checkAnswer } from './peer-questions.ts'
 import type { CallOptions, Rpc } from './rpc.ts'
 import { checkQuestion, isQuestion, leanQuestion } from './request-permissions.ts'
 
-/** `hops`: how often the request was forwarded already. */
+/** Handles a request. `hops` is the number of times that the request has been forwarded. */
 export type Handler = (params: never, done: Done<unknown>, hops: number) => void
 
-/** Calls `send` if the request is allowed, with the parameters that its handler gets, and `done` with what the asker may see. */
+/**
+ * Authorizes another peer's request. If it is allowed, calls `send` with the parameters for the handler. Calls `done`
+ * with the part of the answer that the caller may see.
+ */
 export type Gate = (
   request: Call<unknown> & { readonly from: PeerId },
   send: (params: unknown, done: Done<unknown>) => void,
@@ -36,12 +39,15 @@ export class PeerRequests implements Rpc {
   readonly #patient: Requester
   readonly #handlers: Readonly<Record<string, Handler>>
   readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
-  /** Peers of the first release. */
+  /** The connected peers that are known to run the first release. */
   readonly #first = new Set<PeerId>()
-  /** Hears of each request to another peer. */
+  /** A hook that is called for each request to another peer. */
   onSent: (peer: PeerId, method: string, params: unknown) => void = () => {}
 
-  /** `explain` adds what this peer knows about the cause of a failure. `patient` waits for a peer that is slow, but answers. */
+  /**
+   * `explain` adds what this peer knows about the cause of a failure. `patient` sends the requests that wait beyond
+   * their timeout for a peer that is slow but responsive.
+   */
   constructor(
     transport: Transport,
     handlers: Readonly<Record<string, Handler>>,
@@ -73,7 +79,7 @@ export class PeerRequests implements Rpc {
     transport.serve(FIRST_ASK, service)
   }
 
-  /** Answers on this peer. */
+  /** Runs the request's handler on this peer. */
   answer(method: string, params: unknown, answer: Done<unknown>, hops = 0): void {
     const done: Done<unknown> = (outcome) =>
       answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure, hops > 0)))

@@ -25,7 +25,7 @@ const QUESTIONS: ReadonlyMap<string, Question> = new Map(
 
 export const isQuestion = (method: string): boolean => QUESTIONS.has(method)
 
-/** The journal names the peers that ask for a change, for a secret, or for a way into a guest. */
+/** Whether the journal records which peer has sent this request. It does so for changes, secrets, and access to a guest. */
 export function isNoted(method: string): boolean {
   const { changes, reaches, secret } = QUESTIONS.get(method) ?? {}
   return changes === true || secret === true || reaches === 'guest'
@@ -40,15 +40,17 @@ function paramsOf(method: string): z.ZodType {
 export const leanQuestion = (method: string, params: unknown): unknown =>
   omitDefaults(paramsOf(method), params)
 
-/** Issues that a request of a newer version can have: a new option, a new choice, a larger bound. */
+/** The validation issues that a request of a newer release can cause: a new option, a new choice, or a larger bound. */
 const OF_NEWER: ReadonlySet<string> = new Set(['unrecognized_keys', 'invalid_value', 'too_big'])
 
-/** Questions with the spec of a VM as a log holds it. */
+/** The requests that carry a VM's spec as the JSON text that a Raft log stores. */
 const WITH_SPEC: ReadonlySet<string> = new Set(['move.reserve', 'move.check', 'move.check-host'])
 
 /**
- * Checks the parameters of another peer's request. An unknown option is refused, not ignored: it may be the one that makes the request
- * safe. @throws GodwitError UNSUPPORTED if a newer version may have sent it, else FRAME_INVALID.
+ * Validates the parameters of another peer's request. An unknown option is refused, not ignored, because it may be what
+ * makes the request safe.
+ *
+ * @throws GodwitError UNSUPPORTED if a newer release may have sent the request, otherwise FRAME_INVALID.
  */
 export function checkQuestion(method: string, params: unknown): unknown {
   const checked = paramsOf(method).safeParse(params)
@@ -73,7 +75,10 @@ export function checkQuestion(method: string, params: unknown): unknown {
   })
 }
 
-/** Why a peer may not ask this, or undefined. This peer's copy of the mesh's log may be behind. */
+/**
+ * Returns why a peer may not send this request, or undefined if it may. The verdict rests on this peer's copy of the
+ * mesh's log, which may be behind.
+ */
 export function refusesAsker(
   mesh: MeshState,
   site: string,

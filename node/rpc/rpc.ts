@@ -1,7 +1,9 @@
 /**
- * Port: requests to this peer and to others, with the types of their rows (operations.ts, peer-questions.ts). Real: peer-requests.ts.
+ * The port for requests to this peer and to other peers, typed by their rows (operations.ts, peer-questions.ts).
+ * peer-requests.ts implements it.
  *
- * Another peer's answer to a question is checked by its row. That to an operation is not: an older peer leaves out newer fields.
+ * Another peer's answer to a request of peer-questions.ts is validated by its row. The answer to an operation is not,
+ * because an older peer leaves out newer fields.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -9,15 +11,18 @@ import type { Call } from './call.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
 
 export type CallOptions = {
-  /** How often the request was forwarded already. */
+  /** The number of times that the request has been forwarded. */
   readonly hops?: number
   readonly timeoutMs?: number
-  /** Waits beyond the timeout for a peer that is slow, but answers. So does a call without a timeout, and a forwarded request. */
+  /**
+   * Whether to wait beyond the timeout for a peer that is slow but responsive. This is the default for a call without
+   * `timeoutMs`, and for a forwarded request.
+   */
   readonly isPatient?: boolean
 }
 
 export type Rpc = {
-  /** Asks another peer, or this one. */
+  /** Sends a request to a peer, which may be this peer. */
   call<M extends RequestName>(
     peer: PeerId,
     method: M,
@@ -25,8 +30,8 @@ export type Rpc = {
     done: Done<Answer<M>>,
     options?: CallOptions,
   ): void
-  /** Asks this peer, as an operator would. */
+  /** Sends a request to this peer, as an operator would. */
   callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void
-  /** Has another peer answer a request that this one has received. */
+  /** Forwards a request that this peer has received to another peer. */
   forward(peer: PeerId, call: Call, done: Done<unknown>, timeoutMs?: number): void
 }

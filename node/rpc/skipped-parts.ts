@@ -1,16 +1,22 @@
-/** The parts of a disk for which an export has written zeros. A job's result has only texts, so it has them as `OFFSET+LENGTH …`. */
+/**
+ * Collects the damaged parts of a disk for which an export has written zeros. A job's result holds only strings, so the
+ * parts are encoded as `OFFSET+LENGTH …`.
+ */
 import type { Extent } from '../../storage/images/image-reader.ts'
 import type { JobView } from './views.ts'
 
 export type SkippedPart = { readonly offset: number; readonly length: number }
 
-/** The result of a job is stored and sent whole. Beyond this number the last part also covers all later ones. */
+/**
+ * The most parts that are listed, because a job's result is stored and sent whole. Beyond this number, the last part
+ * grows to cover all later parts.
+ */
 const PARTS_MAX = 1_000
 
 export class SkippedParts {
   #parts: SkippedPart[] = []
 
-  /** The extents may come in any order. */
+  /** Adds a skipped extent. Extents may come in any order. */
   add({ length, start }: Extent): void {
     if (this.#parts.push({ offset: start, length }) > 2 * PARTS_MAX) this.#parts = joined(this.#parts)
   }

@@ -1,6 +1,7 @@
 /**
- * Operations on backups outside the mesh (operations.ts), and what peers ask each other for them (peer-questions.ts). The peer that gets an
- * operation does the work, because the folder, the key and the credentials are its own. `path` is the place.
+ * Operations on backups outside the mesh (operations.ts), and the requests between peers for them (peer-questions.ts).
+ * The peer that receives an operation does the work, because it has the folder, the key and the credentials. `path`
+ * names the backup repository.
  */
 import { z } from 'zod'
 import { point } from '../../../protocols/points.ts'
@@ -47,7 +48,7 @@ const restoreOrder = ofVm.extend({
 })
 
 export const BACKUPS = {
-  /** Every command begins with it. */
+  /** Opens a backup repository. Every backup command begins with this operation. */
   'backup.open': {
     params: atPlace.extend({
       key: z.string().max(4_096).optional().describe('a text with the key'),
@@ -86,14 +87,14 @@ export const BACKUPS = {
     changes: false,
     reaches: 'files',
   },
-  /** Of a point, or without one of the VM as it is now. */
+  /** Backs up a recovery point, or the VM's present state if no point is named. */
   'backup.create': { params: ofVm.extend({ freeze }), ...onFiles },
-  /** For a VM that the mesh has, its job ends once this peer holds the point. */
+  /** Restores a backup. If the VM still exists in the mesh, the job ends once this peer holds the recovery point. */
   'backup.restore': { params: restoreOrder, ...onFiles },
-  /** As `backup.restore`, but its job also takes such a VM back to that point. */
+  /** Works like `backup.restore`, but its job also reverts an existing VM to the restored point. */
   'backup.recover': { params: restoreOrder, ...onFiles },
   'backup.verify': { params: ofVms, ...onFiles },
-  /** With neither `keep` nor `point` it only frees space. */
+  /** Deletes backups. With neither `keep` nor `point`, it only frees unused space. */
   'backup.prune': {
     params: ofVms.extend({ keep: keepRule.optional(), point: CHOICE.point, dryRun: flag }),
     ...onFiles,
@@ -104,30 +105,40 @@ export const BACKUPS = {
 const vm = z.string().regex(VM_ID)
 
 export const BACKUP_QUESTIONS = {
-  /** At the VM's host: makes a point for a backup. */
+  /** Asks the VM's host to make a recovery point for a backup. */
   'backup.capture': {
     params: z.strictObject({ name: vm, freeze }),
     answer: shaped(point),
     askers: 'mesh',
     changes: true,
   },
-  /** At the site of a VM that is gone: creates it again from a backup that `holder` has read. `peer` has the job. */
+  /**
+   * Asks the site of a VM that is gone to recreate it from a backup that `holder` has read. `peer` in the answer runs
+   * the job.
+   */
   'backup.revive': {
     params: z.strictObject({ point: shaped(point), holder: z.string().max(64), start: z.boolean() }),
     answer: z.object({ job: z.ulid(), peer: z.string().max(64) }),
     askers: 'mesh',
     changes: true,
   },
-  /** At the peer of a rule: whether its place has a backup of the VM. A peer reads only places that an operator has opened on it. */
+  /**
+   * Asks the peer that a backup rule names whether its repository has a backup of the VM. A peer reads only
+   * repositories that an operator has opened on it.
+   */
   'backup.exists': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),
     answer: z.object({ exists: z.boolean() }),
     askers: 'mesh',
   },
-  /** From the VM's host to the peer of a rule: starts what is due. Answers why the last backup and the last drill have failed, if so. */
+  /**
+   * The VM's host asks the peer that a backup rule names to start any backup or drill that is due. The answer has the
+   * failures of the last backup and the last drill, if any.
+   */
   'backup.tend': {
     params: z.strictObject({ name: vm, rule: backupRule.strip() }),
-    // `isPending`: no turn has ended since this peer started, so the failures that the host knows still stand.
+    // `isPending` means that no scheduled run has ended since this peer started, so the failures that the host knows
+    // still apply.
     answer: z.object({
       backup: z.string().max(2_000),
       drill: z.string().max(2_000),

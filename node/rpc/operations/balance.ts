@@ -126,16 +126,16 @@ export const BALANCE = {
 } as const satisfies Rows
 
 export const BALANCE_QUESTIONS = {
-  /** What moves from and to this host would cost, as far as it knows without reading a disk. */
+  /** Asks a host what moves from and to it would cost, as far as it knows without reading a disk. */
   'balance.costs': {
     params: nothing,
     answer: z.object({
       guests: z.array(
         z.object({ vm: z.string(), memoryBytes: count, writtenBytes: count, whyCold: z.string() }),
       ),
-      /** VMs of which it has a recovery point or a kept copy. */
+      /** The VMs of which the host has a recovery point or a kept copy. */
       copies: z.array(z.string()),
-      /** Stored bytes of the images of the site's VMs. */
+      /** The bytes that the host has stored of each image of the site's VMs. */
       images: z.record(z.string(), count),
     }),
     askers: 'site',

@@ -30,7 +30,7 @@ export const DEVICE_OPERATIONS = {
 } as const satisfies Rows
 
 export const DEVICE_QUESTIONS = {
-  /** Those of this site. */
+  /** Lists the named devices of the answering peer's site. */
   'device.here': {
     params: nothing,
     answer: z.array(deviceView).max(SITE_PEERS_MAX * HOST_DEVICES_MAX),

@@ -47,7 +47,10 @@ export const EVENTS = {
     path: '/v1/events',
     takesQuery: true,
   },
-  /** The events after the given positions in the journals, for a client that follows events (node/features/monitoring/events/since.ts). */
+  /**
+   * Returns the events after the given positions in the journals, for a client that follows events
+   * (node/features/monitoring/events/since.ts).
+   */
   'events.news': {
     params: z.strictObject({
       ...filters,

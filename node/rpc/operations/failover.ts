@@ -47,7 +47,7 @@ const vm = z.string().regex(VM_ID)
 const peer = z.string().max(64)
 
 export const FAILOVER_QUESTIONS = {
-  /** At the VM's site: whether its log can be written, and what it has of the VM. */
+  /** Asks a peer of the VM's site whether the site's log can be written, and what it knows of the VM. */
   'failover.check': {
     params: z.strictObject({ name: vm }),
     answer: z.object({
@@ -59,13 +59,13 @@ export const FAILOVER_QUESTIONS = {
           isHostLost: z.boolean(),
           start: z.boolean(),
           dependsOn: z.array(z.string().max(256)).max(256).optional(),
-          /** Since this peer has last heard from that host. */
+          /** The time since the answering peer last heard from the VM's host. */
           silentMs: z.number().min(0).optional(),
           /** The standby of a VM that is armed. */
           armedAt: peer.optional(),
         })
         .optional(),
-      /** The synchronous copy that this peer has. */
+      /** The VM's synchronous copy, if the answering peer has it. */
       copy: z
         .object({
           id: z.ulid(),
@@ -76,19 +76,28 @@ export const FAILOVER_QUESTIONS = {
           point: shaped(point),
         })
         .optional(),
-      /** This peer could start a new generation without the VM's host, from this index of its log. */
+      /**
+       * Present if the answering peer could start a new generation without the VM's host. It is the log index from
+       * which that generation would start.
+       */
       recoversFrom: z.number().optional(),
     }),
     askers: 'mesh',
   },
-  /** At the survivor of the VM's host. Answers once the site's log can be written. */
+  /**
+   * Asks the peer that has survived the VM's host to recover the site's group. It answers once the site's log can be
+   * written.
+   */
   'failover.recover': {
     params: z.strictObject({ name: vm }),
     answer: z.object({}),
     askers: 'mesh',
     changes: true,
   },
-  /** At the VM's site: the host that takes it over. `only` or no other; else one of `holders`, if it fits there. */
+  /**
+   * Asks the VM's site which host should take the VM over. `only` restricts the choice to one host. Otherwise the
+   * `holders` of the point are preferred, if the VM fits there.
+   */
   'failover.place': {
     params: z.strictObject({
       point: shaped(point),
@@ -98,7 +107,10 @@ export const FAILOVER_QUESTIONS = {
     answer: z.object({ host: peer }),
     askers: 'mesh',
   },
-  /** At the peer that gets the VM. `point`: also the id of its synchronous copy. `fork`: the name of the new VM. */
+  /**
+   * Runs the failover on the peer that gets the VM. `point` is the id of a recovery point or of the synchronous copy.
+   * `fork` is the name of the new VM, if a fork is made.
+   */
   'failover.run': {
     params: z.strictObject({
       name: vm,

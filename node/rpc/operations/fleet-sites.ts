@@ -63,14 +63,17 @@ const hostProgress = z.object({
   state: z.enum(['blocked', 'fetching', 'ready', 'updating', 'baking', 'passed', 'kept', 'failed']),
   why: z.string().max(300).optional(),
   revision: z.number(),
-  /** It is in a trial, or uses something other than its last stable revision. */
+  /** Whether the host is trying out a revision, or uses something other than its last stable revision. */
   isUnkept: z.boolean().optional(),
-  /** To keep the revision, it has to restart its peer. */
+  /** Whether the host must restart its peer to keep the revision. */
   holdsLevel: z.boolean().optional(),
 })
 export type HostProgress = z.infer<typeof hostProgress>
 
-/** The first three start work that may take hours. They are asked again until it is done. */
+/**
+ * The requests of a site's leader to its hosts. The first three start work that may take hours, and are repeated until
+ * it is done.
+ */
 export const FLEET_SITE_QUESTIONS = {
   'fleet.fetch': {
     params: named.extend({
@@ -81,14 +84,17 @@ export const FLEET_SITE_QUESTIONS = {
     answer: z.object({ isDone: z.boolean() }),
     askers: 'site',
   },
-  /** Of the fleet of hosts. Revision 0 is the last stable one that the host had. */
+  /** Drives a host's update to a revision of the fleet of hosts. Revision 0 means the host's last stable revision. */
   'fleet.host': {
     params: named.extend({ revision: z.int().min(0), order: z.enum(['begin', 'keep']).optional() }),
     answer: hostProgress,
     askers: 'site',
   },
   'fleet.point': { params: vm, answer: z.object({ disks: disks.optional() }), askers: 'site' },
-  /** `why`: empty if the checks pass; absent while that cannot be said. */
+  /**
+   * Runs a VM's rollout checks. `why` in the answer is empty if the checks pass, and absent while the result is
+   * unknown.
+   */
   'fleet.check': {
     params: vm.extend({
       checks: z.array(z.string().max(CHECK_LENGTH_MAX)).max(2 * CHECKS_MAX),

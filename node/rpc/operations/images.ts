@@ -36,7 +36,7 @@ const ROOM_KINDS = [
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
   'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
-  /** What a name means, at whichever site has it. */
+  /** Looks up an image by name, at whichever site has it. */
   'image.search': {
     params: named,
     answer: z.object({

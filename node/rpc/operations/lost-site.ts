@@ -41,7 +41,10 @@ const planView = z.object({
 })
 export type RecoveryPlan = z.infer<typeof planView>
 
-/** What became of a VM, from the result of the job. `time`: of its point. `tookMs`: from the start of the job until it was ready. */
+/**
+ * The outcome for one VM in the result of the job. `time` is the time of its recovery point. `tookMs` is the time from
+ * the start of the job until the VM was ready.
+ */
 export type RecoveryResult = Record<'as' | 'detail' | 'name' | 'on' | 'outcome', string> & {
   readonly time: string | null
   readonly lostMs: number | null
@@ -70,7 +73,10 @@ const vms = <T extends z.ZodRawShape>(fields: T) =>
   z.array(z.object({ id: vm, name: z.string().max(256), ...fields })).max(SITE_VMS_MAX)
 
 export const LOST_SITE_QUESTIONS = {
-  /** What a peer has of another site: whether it answers there, replicas of its VMs, and a copy of its log. */
+  /**
+   * Asks a peer about another site: whether that site answers it, and whether it holds replicas of the site's VMs or a
+   * copy of its log.
+   */
   'recovery.remains': {
     params: z.strictObject({ site }),
     answer: z.object({
@@ -83,7 +89,7 @@ export const LOST_SITE_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** At the host that gets one VM of the lost site `from`. */
+  /** Asks a host to take over one VM of the lost site `from`. */
   'recovery.take': {
     params: z.strictObject({
       name: vm,

@@ -144,7 +144,7 @@ export const MESH = {
 
   'site.list': { ...listOf('site', siteView), path: '/v1/sites' },
 
-  /** For a month at most; `forMs` 0 ends it. */
+  /** Lets a site exceed its traffic budget, for at most a month. A `forMs` of 0 ends the permission. */
   'site.overdraw': {
     params: named.extend({
       forMs: z

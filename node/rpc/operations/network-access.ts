@@ -1,4 +1,4 @@
-/** Operations on the rules of a network and its ways in, `network show` and `network check`. */
+/** Operations on a network's firewall rules and ingress, and `network show` and `network check`. */
 import { z } from 'zod'
 import { NETWORK_RULES_MAX } from '../../../protocols/limits.ts'
 import { WIREGUARD_KEY } from '../../state/network-entries.ts'
@@ -164,19 +164,25 @@ const connection = z.strictObject({ network, from: z.ipv4(), to: z.ipv4(), proto
 const echo = z.object({ state: z.enum(['open', 'closed', 'silent']), rttMs: z.number() })
 
 export const NETWORK_ACCESS_QUESTIONS = {
-  /** Answered once this host's router matches the mesh's log. */
+  /** Waits until the answering host's router matches the mesh's log. */
   'network.applied': {
     params: z.strictObject({ network }),
     answer: z.object({ warnings: z.array(z.string().max(400)).max(16).optional() }),
     askers: 'mesh',
   },
-  /** What this host has to offer as a way in. PORT_IN_USE if `wanted` is. */
+  /**
+   * Asks a host for the key, port and address with which it can be an ingress. Fails with PORT_IN_USE if the `wanted`
+   * port is taken.
+   */
   'network.entrance': {
     params: z.strictObject({ network, wanted: z.strictObject({ protocol: transport, port }).optional() }),
     answer: z.object({ key, laptopPort: port, lanAddress: z.ipv4().optional() }),
     askers: 'mesh',
   },
-  /** At the host of `from`: pings that guest, and tries the tunnel that the route to `to` takes. No `path`: there is no route. */
+  /**
+   * Asks the host of `from` to ping that guest, and to test the tunnel that the route to `to` takes. An answer without
+   * `path` means that there is no route.
+   */
   'network.probe-source': {
     params: connection,
     answer: z.object({
@@ -189,7 +195,7 @@ export const NETWORK_ACCESS_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** At the host of `to`: what its rules say, and if they allow the connection, what the guest does. */
+  /** Asks the host of `to` whether its firewall rules allow the connection and, if so, how the guest responds. */
   'network.probe-target': {
     params: connection,
     answer: z.object({

@@ -50,12 +50,12 @@ export const NETWORK_OPERATIONS = {
 } as const satisfies Rows
 
 export const NETWORK_QUESTIONS = {
-  /** The interfaces of this host that overlap a subnet. */
+  /** Asks a host for an interface whose addresses overlap a subnet. */
   'network.overlaps': {
     params: z.strictObject({ subnet: z.cidrv4() }),
     answer: z.array(z.object({ name: typedName, other: typedName })).max(1),
     askers: 'mesh',
   },
-  /** The VMs of this site that have a card on it. */
+  /** Lists the VMs of the answering peer's site that have a NIC on the network. */
   'network.users': { params: named, answer: z.array(typedName).max(2 * SITE_VMS_MAX), askers: 'mesh' },
 } as const

@@ -1,4 +1,4 @@
-/** Operations on operators at other machines (operations.ts). */
+/** Operations that manage remote operators, who work from other machines (operations.ts). */
 import { z } from 'zod'
 import { createdToken, flag, listOf, named, type Rows, sponsor, tokenOrder } from './row.ts'
 import { rightsView, withSite } from '../views.ts'

@@ -21,7 +21,7 @@ const explains = { answer: z.array(hostVerdict), kind: 'host-verdict', changes: 
 
 export const PLACEMENT_RULES = {
   'vm.explain': { params: named, ...explains, ...onVm },
-  /** For a VM that this site does not have yet. */
+  /** Explains the placement of a VM that this site does not have yet. */
   'spec.explain': { params: z.strictObject({ spec: newSpec }), ...explains },
   'peer.label': {
     params: named.extend({

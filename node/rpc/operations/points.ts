@@ -14,7 +14,7 @@ import type { Shape } from '../../../protocols/shape.ts'
 import { protection } from '../../vm/spec-protection.ts'
 import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 
-/** A shape of protocols/ as a part of a request. Fields that it does not know are dropped. */
+/** Wraps a shape of protocols/ as a zod schema for use in a request. Fields that the shape does not know are dropped. */
 export const shaped = <T>(shape: Shape<T>): z.ZodType<T> =>
   z.unknown().transform((value, context) => {
     try {
@@ -66,7 +66,7 @@ const SNAPSHOT = {
   freeze: z.boolean().default(true).describe("freeze the guest's file systems, if its agent answers"),
 }
 
-/** Without either, the newest point. */
+/** The parameters that select a recovery point. If both are absent, the newest point is used. */
 export const CHOICE = {
   point: typedName.optional().describe('name of a snapshot, or id of a point'),
   atMs: z.number().min(0).optional().describe('the newest point that is not after this time'),
@@ -93,7 +93,7 @@ export const POINTS = {
     ...startsJob,
     shownBy: 'godwit vm snapshot list',
   },
-  /** Of several VMs at one moment. */
+  /** Makes snapshots of several VMs at the same moment. */
   'vm.snapshot.group': {
     params: z.strictObject({ names: z.array(typedName).min(2).max(SNAPSHOT_VMS_MAX), ...SNAPSHOT }),
     ...startsJob,
@@ -112,7 +112,7 @@ export const POINTS = {
     ...changesVm,
     ...startsJob,
   },
-  /** Of a point, or without one of the VM as it is now. */
+  /** Clones a VM from a recovery point, or from its present state if no point is named. */
   'vm.copy': {
     params: named.extend({
       ...CHOICE,
@@ -139,7 +139,7 @@ export const POINTS = {
 
 const vm = z.string().regex(VM_ID)
 
-/** A point without its spec and images, of which a page has many. */
+/** A recovery point without its spec and images, so that many points fit in one page. */
 const summary = z.object({
   id: z.string().max(26),
   vm,
@@ -158,21 +158,25 @@ const summary = z.object({
   hasMemory: z.boolean().optional(),
   bytes: z.number(),
   role: z.string().max(16),
-  /** This holder has yet to resolve the point. */
+  /** Whether this holder stores the point as deltas, and has yet to resolve it. */
   hasChains: z.boolean().optional(),
 })
 export type Summary = z.infer<typeof summary>
 
 export const POINT_QUESTIONS = {
-  /** The points that this peer holds, by their ids. `name`: the id of a VM, or the name of one that was deleted. */
+  /**
+   * Lists the points that the answering peer holds, ordered by id. `name` is the id of a VM, or the name of a deleted
+   * VM.
+   */
   'point.page': {
     params: named.extend({ snapshots: flag, after: z.string().max(26).default('') }),
     answer: z.object({ points: z.array(summary).max(POINTS_PAGE), hasMore: z.boolean() }),
     askers: 'mesh',
   },
   /**
-   * A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until that has ended, so the asker repeats. It is
-   * DISK_DAMAGED if this peer has lost blocks that it needs for that, unless `evenDamaged` is set.
+   * Returns a recovery point. A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until
+   * that has ended, so the caller retries. The answer is DISK_DAMAGED if the peer has lost blocks that resolving needs,
+   * unless `evenDamaged` is set.
    */
   'point.read': {
     params: z.strictObject({
@@ -185,7 +189,10 @@ export const POINT_QUESTIONS = {
     askers: 'mesh',
     secret: true,
   },
-  /** Lets a VM's part of a shared snapshot go on after `passed` stages (shared-moment.ts). `guest`: as in the point, once that is made. */
+  /**
+   * Lets a VM's part of a group snapshot continue after `passed` stages (shared-moment.ts). Once the point is made,
+   * `guest` in the answer is the guest's state in that point.
+   */
   'point.meet': {
     params: z.strictObject({
       name: vm,
@@ -196,7 +203,7 @@ export const POINT_QUESTIONS = {
     answer: z.object({
       reached: z.int().min(0).max(16),
       guest: z.string().max(16).optional(),
-      // Windows stays frozen for 10 s at most.
+      // Whether this guest must be frozen last, because Windows stays frozen for 10 s at most.
       freezesLast: z.boolean().optional(),
     }),
     askers: 'mesh',
@@ -206,20 +213,23 @@ export const POINT_QUESTIONS = {
     params: z.strictObject({
       name: vm,
       id: z.ulid(),
-      /** The asking peer has taken it over as the VM's host under this epoch. A later host keeps it: the request is late. */
+      /**
+       * The epoch under which the caller, as the VM's host, has taken the point over. A peer that hosts the VM under a
+       * later epoch keeps the point, because the request is outdated.
+       */
       takenUnder: shaped(epoch).optional(),
     }),
     answer: z.unknown(),
     askers: 'mesh',
     changes: true,
   },
-  /** By the id of each snapshot that this peer holds, the most that its deletion frees there. */
+  /** Returns, for each snapshot that the answering peer holds, the most bytes that its deletion would free there. */
   'point.frees': {
     params: z.strictObject({ name: vm }),
     answer: z.record(z.string().max(26), z.number().min(0)),
     askers: 'mesh',
   },
-  /** Passed on to the VM's host, which takes these snapshots over from an earlier one. */
+  /** Asks the VM's host to take these snapshots over from an earlier host. Other peers forward the request. */
   'point.follow': {
     params: z.strictObject({
       name: vm,
@@ -229,7 +239,7 @@ export const POINT_QUESTIONS = {
     answer: z.unknown(),
     askers: 'mesh',
   },
-  /** At the site's leader: a new VM from a point, on `host` if it fits there. */
+  /** Asks the site's leader to create a VM from a recovery point, on `host` if it fits there. */
   'vm.create-from': {
     params: z.strictObject({
       spec: z.string().max(SPEC_BYTES_MAX),
@@ -237,9 +247,9 @@ export const POINT_QUESTIONS = {
       origin: shaped(origin),
       host: z.string().max(64),
       start: z.boolean(),
-      /** Of a fork with rules by site: the VM of another site that it stands for. */
+      /** For a fork with placement rules by site, the VM of another site that the fork replaces. */
       replaces: vm.optional(),
-      /** The VM whose machine it is (node/vm/twins.ts). */
+      /** The VM whose machine identity the new VM shares (node/vm/twins.ts). */
       twinOf: vm.optional(),
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),

@@ -4,7 +4,10 @@ import { NAME_LENGTH_MAX, PROJECTS_MAX, QUOTA_MAX, USAGE_VMS_MAX } from '../../.
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, listOf, named, type Rows } from './row.ts'
 
-/** Projects come and go. */
+/**
+ * The most rows of usage for one period. It allows for more than PROJECTS_MAX projects, because projects are created
+ * and deleted over time.
+ */
 export const USAGE_ROWS_MAX = USAGE_VMS_MAX + 4 * PROJECTS_MAX
 
 const amount = z.int().min(0)
@@ -58,7 +61,7 @@ export const PROJECT_OPERATIONS = {
   'project.list': listOf('project', projectView),
   'project.show': { ...shown, params: named, changes: false },
   'project.create': change,
-  /** A limit that it does not name stays. */
+  /** Changes a project's quota. Limits that the request does not name stay as they are. */
   'project.set': change,
   'project.delete': { ...shown, params: named.extend({ force: flag, dryRun: flag }), changes: true },
   usage: {
@@ -81,9 +84,12 @@ export const PROJECT_OPERATIONS = {
 } as const satisfies Rows
 
 export const PROJECT_QUESTIONS = {
-  /** What the project has at this site. `awaited`: the answer waits a moment for this quota. */
+  /**
+   * Returns the project's usage and quota at the answering peer's site. With `awaited`, the peer waits a moment for
+   * that quota to arrive.
+   */
   'project.here': { params: named.extend({ awaited: quota.optional() }), answer: atSite, askers: 'mesh' },
-  /** What the VMs of this host have used. */
+  /** Returns the resource usage of the answering host's VMs. */
   'usage.read': {
     params: z.strictObject({ sinceMs: wallMs, untilMs: wallMs }),
     answer: z

@@ -1,4 +1,4 @@
-/** Operations and questions for commands that wait for a site (operations.ts, peer-questions.ts). */
+/** Operations and peer requests for commands that are queued for an unreachable site (operations.ts, peer-questions.ts). */
 import { z } from 'zod'
 import { DISKS_MAX, NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
 import { SIGNATURE } from '../../../protocols/signatures.ts'
@@ -14,7 +14,7 @@ const detail = VMS['vm.show'].answer
 const { images } = SITE_QUESTIONS['vm.create-here'].params.shape
 
 export const QUEUE_OPERATIONS = {
-  /** What a command needs to be queued. */
+  /** Returns the facts that the CLI needs to queue a command for a VM. */
   'queue.look': {
     params: named.extend({
       images: z.array(typedName).max(DISKS_MAX).optional().describe('of a VM that is to be created'),
@@ -66,7 +66,7 @@ export const QUEUE_OPERATIONS = {
 } as const satisfies Rows
 
 export const QUEUE_QUESTIONS = {
-  /** A VM as this peer's copy of another site's log has it. Fails without a copy. */
+  /** Returns a VM from the answering peer's copy of another site's log. Fails if the peer has no such copy. */
   'queue.seen': {
     params: z.strictObject({ site: name, vm: typedName }),
     answer: z.object({

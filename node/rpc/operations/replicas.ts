@@ -1,10 +1,13 @@
-/** Operations on the replicas that a peer holds (operations.ts), and the offer of one (peer-questions.ts). */
+/**
+ * Operations on the replicas that a peer holds (operations.ts), and the request that offers it a replica
+ * (peer-questions.ts).
+ */
 import { z } from 'zod'
 import { point, step } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { IMAGE_ID, listOf, named, type Rows, typedName, VM_ID } from './row.ts'
 
-/** Its disks, their origins, and the state of its machine. */
+/** The most images of one recovery point: its disks, their origins, and the state of its machine. */
 const POINT_IMAGES_MAX = 256
 
 const replicaView = z.object({
@@ -19,7 +22,10 @@ export type ReplicaView = z.infer<typeof replicaView>
 
 export const REPLICAS = {
   'replica.list': listOf('replica', replicaView),
-  /** Answers with what it has deleted. Without `point` and `beforeMs`, all replicas of the VM. */
+  /**
+   * Deletes replicas, and answers with a summary of them. Without `point` and `beforeMs`, it deletes all replicas of
+   * the VM.
+   */
   'replica.delete': {
     params: named.extend({
       point: typedName.optional(),
@@ -34,13 +40,19 @@ export const REPLICAS = {
 } as const satisfies Rows
 
 export const REPLICA_QUESTIONS = {
-  /** From a host that has fetched a point of a limited site (node/features/points/proofs.ts). */
+  /**
+   * Asks for proofs of images. A host sends it after fetching a recovery point of a limited site
+   * (node/features/points/proofs.ts).
+   */
   'point.prove': {
     params: z.strictObject({ images: z.array(z.string().regex(IMAGE_ID)).max(POINT_IMAGES_MAX) }),
     answer: z.object({ proofs: z.array(z.string().max(64)).max(POINT_IMAGES_MAX) }),
     askers: 'mesh',
   },
-  /** Repeated until the point is stored. `keep` and `everyMs`: as for `lifetimeMs` (node/vm/protection.ts). */
+  /**
+   * Offers a recovery point as a replica, and is repeated until the point is stored. `keep` and `everyMs` have the same
+   * meaning as for `lifetimeMs` (node/vm/protection.ts).
+   */
   'replica.offer': {
     params: z.strictObject({
       vm: z.string().regex(VM_ID),
@@ -48,12 +60,18 @@ export const REPLICA_QUESTIONS = {
       point: shaped(point),
       keep: z.string().max(64),
       everyMs: z.int().min(1).optional(),
-      /** The deltas that stand for the images of some disks. It is no field of the point, so that a released peer refuses it. */
+      /**
+       * The deltas that replace the images of some disks. They are not a field of the point, so that a peer of an older
+       * release refuses the request.
+       */
       step: shaped(step).optional(),
     }),
     answer: z.object({
       isStored: z.boolean(),
-      /** The holder cannot take this step. It could take one that begins at the point `from`; without that it needs the images. */
+      /**
+       * Set if the holder cannot apply these deltas. It could apply deltas that begin at the point `from`. Without
+       * `from`, it needs the images.
+       */
       refusesStep: z.object({ from: z.ulid().optional() }).optional(),
     }),
     askers: 'home',

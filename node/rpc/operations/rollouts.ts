@@ -80,7 +80,10 @@ export const ROLLOUT_OPERATIONS = {
   },
   'fleet.status': { params: named, answer: fleetStatus, kind: 'fleet-status', changes: false },
   'fleet.history': { ...listOf('revision', revisionView), params: named, foundIn: ['mesh'] },
-  /** What the next revision is planned against, also of a fleet that does not exist yet. 0: no such revision. */
+  /**
+   * Returns the revisions that the next revision is planned against, even for a fleet that does not exist yet. 0 means
+   * that there is no such revision.
+   */
   'fleet.base': {
     params: named,
     answer: z.object({
@@ -95,7 +98,7 @@ export const ROLLOUT_OPERATIONS = {
     kind: 'fleet-base',
     changes: false,
   },
-  /** Its template has user data. */
+  /** Returns the file of a revision. The answer is secret, because the revision's template has user data. */
   'fleet.revision': {
     params: named.extend({ number }),
     answer: z.object({ text: z.string() }),
@@ -120,7 +123,10 @@ export const ROLLOUT_OPERATIONS = {
     kind: 'upload',
     changes: true,
   },
-  /** To be repeated until `isPublished`, with the ids of all `refusals` in `without`. */
+  /**
+   * Publishes a revision. The caller repeats the request until `isPublished`, with the ids of all `refusals` in
+   * `without`.
+   */
   'fleet.publish': {
     params: inProject.extend({
       file,
@@ -167,7 +173,10 @@ export const ROLLOUT_OPERATIONS = {
 } as const satisfies Rows
 
 export const ROLLOUT_QUESTIONS = {
-  /** Fetches a revision and its images from a peer, and keeps them for some minutes. Repeated until `isKept`. */
+  /**
+   * Fetches a revision and its images from a peer, and keeps them for some minutes. The caller repeats the request
+   * until `isKept`.
+   */
   'fleet.keep': {
     params: z.strictObject({ file, from: typedName }),
     answer: z.object({ isKept: z.boolean(), doneBytes: z.number() }),

@@ -5,48 +5,66 @@ import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/r
 import { isCheck } from '../../vm/check-text.ts'
 import type { GroupName } from '../../state/genesis.ts'
 
-/** `guest`: it types, looks, runs a command or connects there. `files`: of the host, by a path that the request names. */
+/**
+ * The things outside a peer that an operation can access. `guest` means typing, watching, running a command or
+ * connecting in a guest. `files` means the host's files, by a path that the request names.
+ */
 export type Reach = 'guest' | 'serial-log' | 'files'
 
 export type Operation = {
   readonly params: z.ZodType
   readonly answer: z.ZodType
-  /** `kind` of the envelope around the answer. */
+  /** The `kind` of the envelope around the answer. */
   readonly kind: string
-  /** A peer that may not act refuses it, and another peer that asks for it is named in the journal. */
+  /**
+   * Whether the operation changes anything. If so, a peer that may not act refuses it, and the journal names any other
+   * peer that requests it.
+   */
   readonly changes: boolean
-  /** Its answer holds a secret: another peer that asks for it is named in the journal. */
+  /** Set if the answer holds a secret. The journal then names any other peer that requests the operation. */
   readonly secret?: true
-  /** What it can reach beyond the state of peers. That closes it to viewers (roles.ts), and a guest to other sites (closed-guests.ts). */
+  /**
+   * What the operation can access beyond the state of peers. Any value denies it to viewers (roles.ts), and access to a
+   * guest can be denied to other sites (closed-guests.ts).
+   */
   readonly reaches?: Reach
-  /** Path under which the status endpoint serves it; reads only. */
+  /** The URL path under which the status endpoint serves the operation. Only reads have a path. */
   readonly path?: string
-  /** Its parameters may follow the path, as `?limit=10`. */
+  /** Set if the parameters may follow the path as a query, such as `?limit=10`. */
   readonly takesQuery?: true
-  /** Of that path; absent where a command of the same name prints the same. */
+  /** The description of `path`. It is absent where a command of the same name prints the same data. */
   readonly summary?: string
-  /** Which other peers may ask for it; absent: none, as for all that take a path of this host or an address to connect to. */
+  /**
+   * The other peers that may request the operation. If absent, none may, as for every operation that takes a path of
+   * this host or an address to connect to.
+   */
   readonly askers?: Askers
-  /** For the control socket alone. Any peer can admit an operator at another machine, so such an operator is refused too. */
+  /**
+   * Set if only the local control socket may request the operation. Remote operators are refused too, because any peer
+   * can admit such an operator.
+   */
   readonly isLocal?: true
-  /** What other peers may send, where `params` allows more. */
+  /** A stricter schema for the parameters that other peers may send, where `params` allows more. */
   readonly passed?: z.ZodType
-  /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */
+  /**
+   * The Raft groups in whose state the parameter `name` is looked up. A name that is not found is looked up again in
+   * their leaders' state.
+   */
   readonly foundIn?: readonly GroupName[]
   /**
-   * For a change that another peer may have to answer: the command that shows its result when that answer is lost. The subject is added as
-   * its last argument, or as the value of a filter that ends in `=`.
+   * The command that shows the result of a change if another peer's answer is lost. The subject is added as the
+   * command's last argument, or as the value of a filter that ends in `=`.
    */
   readonly shownBy?: string
-  /** A second one has the same effect as one, so another peer may record it when its answer is lost. */
+  /** Set if the operation is idempotent, so that another peer may record it when its answer is lost. */
   readonly isRepeatable?: true
 }
 
 export const nothing = z.strictObject({})
-/** What an operator typed for a VM, an image, a peer or the like. */
+/** The name or id that an operator typed for a VM, an image, a peer or the like. */
 export const typedName = z.string().min(1).max(256)
 export const named = z.strictObject({ name: typedName })
-/** Off unless it is given. */
+/** A boolean parameter that is false by default. */
 export const flag = z.boolean().default(false)
 export const skipDamaged = z
   .boolean()
@@ -57,7 +75,7 @@ export const sponsor = z
   .max(64)
   .optional()
   .describe('set by the peer: the operator at another machine that asks')
-/** Of a token that is used once. */
+/** The parameters for creating a single-use token. */
 export const tokenOrder = {
   sponsor,
   expiryMs: z
@@ -67,7 +85,7 @@ export const tokenOrder = {
     .default(3 * 3_600_000),
 }
 export const createdToken = z.object({ token: z.string(), id: z.string(), expiresAt: z.string() })
-/** `mesh`, `site/NAME`, or `site` for the site of this peer. */
+/** The name of a Raft group: `mesh`, `site/NAME`, or `site` for the site of this peer. */
 export const group = z.string().min(1).max(96).default('mesh')
 export const job = z.object({ job: z.string() })
 export const sources = z
@@ -82,7 +100,7 @@ export const bwlimit = z
   .optional()
   .describe('bytes per second that this job may receive')
 
-/** Of `vm move --check`. */
+/** The checks of `vm move --check`. */
 export const checkTexts = z
   .array(
     z
@@ -93,24 +111,32 @@ export const checkTexts = z
   .min(1)
   .max(CHECKS_MAX)
 
-/** Other peers name a VM or an image by its id: the peer that passes the request on has looked the name up. */
+/**
+ * The pattern of a VM's id. Peers name a VM or an image by its id, because the peer that forwards a request has looked
+ * the name up.
+ */
 export const VM_ID = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
 export const IMAGE_ID = /^[0-9a-f]{64}$/
 export const vmById = z.looseObject({ name: z.string().regex(VM_ID) })
 export const imageById = z.looseObject({ name: z.string().regex(IMAGE_ID), peer: z.never().optional() })
-/** Lists everything of a kind. */
+/** Makes the row of an operation that lists everything of a kind. */
 export const listOf = <const K extends string, V extends z.ZodType>(kind: K, view: V) =>
   ({ params: nothing, answer: z.array(view), kind, changes: false }) as const
 export const startsJob = { answer: job, kind: 'job-started', changes: true } as const
-/** Typed at any peer, answered at the VM's site or host. */
+/** The shared fields of operations that any peer accepts, and that the VM's site or host answers. */
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
 export const changesVm = { ...onVm, changes: true, shownBy: 'godwit vm show' } as const
 
-/** What each table of operations satisfies. */
+/** The type that each table of operations satisfies. */
 export type Rows = Record<string, Operation>
 
 /**
- * `mesh`: every admitted peer; `site`: peers of this site; `home`: also peers of the VM's home site; `destination`: also the host to
- * which the VM moves; `source`: also the host of another site from which it came.
+ * The peers that may send a request:
+ *
+ * - `mesh`: every admitted peer.
+ * - `site`: the peers of this site.
+ * - `home`: the peers of this site and of the VM's home site.
+ * - `destination`: the peers of this site, and the host to which the VM moves.
+ * - `source`: the peers of this site, and the host of another site from which the VM came.
  */
 export type Askers = 'mesh' | 'site' | 'home' | 'destination' | 'source'

@@ -1,4 +1,7 @@
-/** Operations and questions about the sealed secrets of VMs (operations.ts, peer-questions.ts). None carries a value. */
+/**
+ * Operations and questions about the sealed secrets of VMs (operations.ts, peer-questions.ts). None of them carries a
+ * secret in plain text.
+ */
 import { z } from 'zod'
 import { ENVELOPE_LENGTH_MAX, NAME_LENGTH_MAX, USER_DATA_LENGTH_MAX } from '../../../protocols/limits.ts'
 import { changesVm, flag, named, type Rows, VM_ID } from './row.ts'
@@ -33,9 +36,15 @@ const addsRecipient = {
 } as const
 
 export const SECRET_QUESTIONS = {
-  /** Adds a host of this site to the recipients. Absent: this host is none of them. */
+  /**
+   * Adds a host of this site to an envelope's recipients. The answer has no envelope if the answering host is not a
+   * recipient itself.
+   */
   'secrets.share': { ...addsRecipient, askers: 'site' },
-  /** A host of the escrow site adds a spare to the recipients, if that site has made the spare's token. */
+  /**
+   * Asks a host of the escrow site to add a spare to an envelope's recipients. It does so only if its site has made the
+   * spare's token.
+   */
   'secrets.hand-over': { ...addsRecipient, askers: 'mesh' },
   /** Fails unless this host can open the secrets of a VM that is to move here. */
   'secrets.check': {

@@ -6,16 +6,19 @@ import { checkTexts, listOf, nothing, type Rows, typedName, VM_ID } from './row.
 
 const id = z.string().min(1).max(64)
 
-/** `host` has refused `question` of `asker`, on behalf of `site`. */
+/**
+ * A demand for a signature. It states that `host`, on behalf of `site`, has refused the request `question` of the peer
+ * `asker`.
+ */
 const challenge = z.strictObject({
   mesh: id,
   site: id,
   host: id,
   asker: id,
   question: id,
-  /** By the boot clock of the host, so no two clocks have to agree. */
+  /** The expiry by the host's own monotonic clock, so that no two clocks have to agree. */
   expiresMs: z.int(),
-  /** Proves that the host has said this since its last start. */
+  /** Proves that the host has issued this challenge since its last start. */
   tag: id,
 })
 export type Challenge = z.infer<typeof challenge>
@@ -30,7 +33,10 @@ export type SignerView = z.infer<typeof signerView>
 
 export const SIGNERS = {
   'signer.list': listOf('signer', signerView),
-  /** `method` and `params`, as JSON, are those of the command: nothing that a peer says takes their place. */
+  /**
+   * Presents a signature for a challenge. `method` and `params` (as JSON) come from the operator's command, never from
+   * a peer's answer.
+   */
   'signature.present': {
     params: z.strictObject({
       order: challenge.extend({ method: id, params: z.string(), nonce: id }),
@@ -44,14 +50,17 @@ export const SIGNERS = {
 } as const satisfies Rows
 
 export const SIGNER_QUESTIONS = {
-  /** Before a VM moves to a site that names signers, or from one that has no role there. */
+  /**
+   * Asks for permission before a VM moves to a site that names signers, or from a site that has no role at the
+   * destination.
+   */
   'move.permit': {
     params: z.strictObject({ vm: z.string().regex(VM_ID), name: typedName, checks: checkTexts.optional() }),
     answer: z.unknown(),
     askers: 'mesh',
     changes: true,
   },
-  /** For a host whose copy of the site's log is from before others joined. */
+  /** Lists the site's hosts, for a host whose copy of the site's log is older than their joining. */
   'site.hosts': {
     params: nothing,
     answer: z.object({ hosts: z.array(id).max(SITE_PEERS_MAX) }),

@@ -1,4 +1,7 @@
-/** What a site is asked from anywhere: its capacity, its prices, room for a VM, and the VMs that a drain took away (operations.ts). */
+/**
+ * Operations that any peer can send to a site: for its capacity, its prices, a host for a VM, and the VMs that a drain
+ * moved away (operations.ts).
+ */
 import { z } from 'zod'
 import { imageView } from '../views.ts'
 import { DISKS_MAX, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -81,7 +84,10 @@ const imageBytes = z.int().min(0).max(IMAGE_BYTES_MAX)
 const size = z.object({ cpus: z.number(), memoryMiB: z.number(), diskBytes: z.number() })
 
 export const SITE_QUESTIONS = {
-  /** `vm.create` for a peer of another site. `images`: what the names of the spec mean there, for those that this site lacks. */
+  /**
+   * Performs `vm.create` for a peer of another site. `images` resolves the spec's image names as the caller's site
+   * does, for names that this site lacks.
+   */
   'vm.create-here': {
     params: VMS['vm.create'].params.omit({ site: true }).extend({
       name: typedName,
@@ -102,7 +108,10 @@ export const SITE_QUESTIONS = {
     askers: 'mesh',
     changes: true,
   },
-  /** What speaks for and against a host of this site, by its name or id, as the place of a VM with these rules. */
+  /**
+   * Returns the capacity, points and power price of a host of this site, as a candidate for a VM with these rules.
+   * `host` is a name or an id.
+   */
   'site.offer': {
     params: z.strictObject({
       host: typedName,

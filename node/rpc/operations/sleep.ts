@@ -36,21 +36,24 @@ export const SLEEP = {
 } as const satisfies Rows
 
 export const SLEEP_QUESTIONS = {
-  /** How this peer could wake a host with this card. */
+  /** Asks a peer by which means it could wake a host that has this NIC. */
   'sleep.means': {
     params: z.strictObject({ card: shaped(card).optional() }),
     answer: z.object({ byPacket: z.boolean(), byHook: z.boolean() }),
     askers: 'site',
   },
-  /** Sends magic packets to the card that the site's log has for the host, and runs this peer's hook. */
+  /** Sends Wake-on-LAN packets to the NIC that the site's log has for the host, and runs the answering peer's wake hook. */
   'sleep.signal': {
     params: z.strictObject({ host: peer }),
     answer: z.object({ fault: z.string().optional() }),
     askers: 'site',
   },
-  /** Whether this peer can take VMs after a wake. */
+  /** Asks a peer that was woken whether it is ready to take VMs. */
   'sleep.back': { params: nothing, answer: z.object({ isReady: z.boolean() }), askers: 'site' },
-  /** Takes over an image or a recovery point from a host that goes to sleep. Repeated until it is stored. */
+  /**
+   * Takes over an image or a recovery point from a host that goes to sleep. The host repeats the request until the data
+   * is stored.
+   */
   'sleep.inherit': {
     params: z.strictObject({
       from: peer,

@@ -1,4 +1,7 @@
-/** The token for a spare box (operations.ts), and what the mesh's leader asks while that takes a host's place (peer-questions.ts). */
+/**
+ * The operation that makes the token for a spare host (operations.ts), and the requests of the mesh's leader while the
+ * spare replaces a host (peer-questions.ts).
+ */
 import { z } from 'zod'
 import { LABELS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { createdToken, flag, named, type Rows, sponsor, VM_ID } from './row.ts'
@@ -21,7 +24,7 @@ export const SPARE_OPERATIONS = {
       force: flag,
       dryRun: flag,
       sponsor,
-      // What it will lose was true when it was made.
+      // The token expires within days, because its list of the data that will be lost is true only at its creation.
       expiryMs: z
         .int()
         .min(1_000)
@@ -45,7 +48,10 @@ const word = z.string().max(64)
 const atSite = z.strictObject({ site: word })
 
 export const SPARE_QUESTIONS = {
-  /** At a peer with the log of that site, or a copy: what it has on a host. `isLed`: a leader has confirmed that. */
+  /**
+   * Asks a peer that has the site's log, or a copy, what the log places on a host. `isLed` means that a leader has
+   * confirmed the answer.
+   */
   'spare.survey': {
     params: atSite.extend({ host: word }),
     answer: z.object({
@@ -66,6 +72,9 @@ export const SPARE_QUESTIONS = {
     }),
     askers: 'mesh',
   },
-  /** There too: starts a new generation of that log, if a spare has replaced its majority. */
+  /**
+   * Asks a peer that has the site's log, or a copy, to start a new generation of that log, if a spare has replaced its
+   * majority.
+   */
   'spare.recover': { params: atSite, answer: z.object({}), askers: 'mesh', changes: true },
 } as const

@@ -1,4 +1,4 @@
-/** What the host of a VM asks the standby that has its synchronous copy (peer-questions.ts). */
+/** The requests that a VM's host sends to the standby that has the VM's synchronous copy (peer-questions.ts). */
 import { z } from 'zod'
 import { epoch } from '../../../protocols/epoch.ts'
 import { SITE_VMS_MAX, SPEC_BYTES_MAX, UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
@@ -9,23 +9,32 @@ import { VM_ID } from './row.ts'
 const vm = z.string().regex(VM_ID)
 const session = z.string().max(64)
 const why = z.string().max(UNPROTECTED_WHY_MAX)
-/** The terms of a pair, by their number (protocols/pairs.ts). */
+/** Identifies the agreement between a VM's host and its standby, by VM, epoch and sequence number (protocols/pairs.ts). */
 const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
 
 export const PAIR_QUESTIONS = {
-  /** The standby takes none of the confirmed VMs within TAKE_MS. `isStopping`: its peer waits for them to be disarmed. */
+  /**
+   * Renews leases: the standby will take over none of the confirmed VMs within TAKE_MS. `isStopping` means that the
+   * standby's peer is stopping, and waits for the VMs to be disarmed.
+   */
   'pair.renew': {
     params: z.strictObject({ leases: z.array(terms).max(SITE_VMS_MAX) }),
     answer: z.object({ confirmed: z.array(vm).max(SITE_VMS_MAX), isStopping: z.boolean() }),
     askers: 'site',
   },
-  /** After a recovery: whether the standby promises never to take the VM under these terms. `holds`: the epoch of the asker's grant. */
+  /**
+   * Asks the standby, after a recovery, to promise never to take the VM over under this agreement. `holds` is the epoch
+   * of the caller's grant.
+   */
   'pair.waive': {
     params: terms.extend({ holds: shaped(epoch) }),
     answer: z.object({ isWaived: z.boolean() }),
     askers: 'site',
   },
-  /** Repeated until the answer has an address. `isMissing`: the standby needs a point to make the copy from. */
+  /**
+   * Opens the synchronous copy for writing, and is repeated until the answer has an address. `isMissing` means that the
+   * standby needs a recovery point to make the copy from.
+   */
   'pair.open': {
     params: terms.extend({ copy: z.ulid(), point: shaped(point).optional() }),
     answer: z.object({
@@ -42,8 +51,9 @@ export const PAIR_QUESTIONS = {
     askers: 'site',
   },
   /**
-   * The standby fetches what a start of the VM needs. `userData` and `network` are digests (node/features/failover/pairing/readiness.ts). `lacks`: what
-   * its machine does not have. `fault`: why it cannot get an image, the user data or a secret.
+   * Asks the standby to fetch what a start of the VM needs. `userData` and `network` are hashes
+   * (node/features/failover/pairing/readiness.ts). In the answer, `lacks` names what the standby's machine does not
+   * have, and `fault` says why it cannot get an image, the user data or a secret.
    */
   'pair.prepare': {
     params: z.strictObject({ vm, network: z.hex().max(64), userData: z.hex().max(64).optional() }),
@@ -56,6 +66,6 @@ export const PAIR_QUESTIONS = {
     answer: z.object({ lacks: why.optional() }),
     askers: 'site',
   },
-  /** The copy has caught up in this session. */
+  /** Tells the standby that its copy has caught up in this session. */
   'pair.settle': { params: z.strictObject({ vm, session }), answer: z.unknown(), askers: 'site' },
 } as const

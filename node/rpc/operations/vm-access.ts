@@ -3,9 +3,9 @@ import { z } from 'zod'
 import type { Channel } from '../../../protocols/transport.ts'
 import { flag, named, nothing, onVm, type Rows, typedName } from './row.ts'
 
-/** `by`: the operator, as others read it. */
+/** The shared parameters of access to a guest. `by` is the operator's name as it is shown to other operators. */
 const visit = named.extend({ by: z.string().max(64).default('') })
-/** With it, `guest.connect` opens the channel to the host. */
+/** The ticket with which `guest.connect` opens the channel to the VM's host. */
 const ticket = z.object({
   peer: z.string(),
   host: z.string(),
@@ -25,7 +25,10 @@ export const VM_ACCESS = {
   'vm.logs': {
     params: named.extend({
       lines: z.int().min(1).max(1000).default(100),
-      /** Empty at first, then the `cursor` of the answer before: the answer has `text` instead of `lines`. */
+      /**
+       * The position from which to follow the log: empty at first, then the `cursor` of the previous answer. If it is
+       * given, the answer has `text` instead of `lines`.
+       */
       after: z.string().max(100).optional(),
     }),
     answer: z.object({
@@ -49,7 +52,7 @@ export const VM_ACCESS = {
     params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256), sidecar }),
     ...entersGuest,
   },
-  /** A tar archive, into or out of a container that runs or is off. */
+  /** Copies a tar archive into or out of a container, whether it runs or is off. */
   'vm.cp': {
     params: visit.extend({
       path: z
@@ -66,18 +69,18 @@ export const VM_ACCESS = {
     }),
     ...entersGuest,
   },
-  /** One TCP connection. */
+  /** Forwards one TCP connection to a port of the guest. */
   'vm.forward': {
     params: visit.extend({ port: z.int().min(1).max(65_535) }),
     ...entersGuest,
     answer: ticket.extend({ id: z.string() }),
   },
-  /** Answered by a holder of the point; without `point` of the newest. */
+  /** Lists or reads files in a recovery point, by default the newest. A holder of the point answers. */
   'vm.files': {
     params: visit.extend({
       point: typedName.optional(),
       action: z.enum(['ls', 'get']),
-      // A zero would end the path early.
+      // A NUL character is refused, because it would end the path early.
       path: z
         .string()
         .max(4_096)
@@ -107,7 +110,10 @@ export const VM_ACCESS = {
     changes: false,
     ...onVm,
   },
-  /** For the control socket only (CONNECT in node/endpoints/control/protocol.ts). */
+  /**
+   * Opens the channel that a ticket is for. Only the control socket serves it (CONNECT in
+   * node/endpoints/control/protocol.ts).
+   */
   'guest.connect': {
     params: nothing.extend({ peer: z.string().max(64), ticket: z.string().length(32) }),
     answer: z.custom<Channel>(),

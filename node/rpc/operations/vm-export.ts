@@ -1,4 +1,4 @@
-/** Operations of `vm export` and `vm import` (operations.ts). The command puts the files of a VM together, and takes them apart. */
+/** Operations of `vm export` and `vm import` (operations.ts). The CLI packs and unpacks the files of a VM. */
 import { z } from 'zod'
 import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
@@ -8,9 +8,9 @@ import { VMS } from './vms.ts'
 const ofPoint = named.extend({ point: typedName })
 
 export const VM_EXPORT = {
-  /** Makes the point of a VM as it is now. */
+  /** Makes a recovery point of the VM's present state. */
   'vm.export': { params: named, ...changesVm, ...startsJob, shownBy: 'godwit job list --filter subject=' },
-  /** All of a point but its disks. */
+  /** Returns everything in a recovery point except its disks. */
   'point.contents': {
     params: ofPoint,
     answer: z.object({
@@ -34,7 +34,7 @@ export const VM_EXPORT = {
     ...startsJob,
     reaches: 'files',
   },
-  /** `vm.create` for a VM that has UEFI variables already. */
+  /** Works like `vm.create`, for a VM that already has UEFI variables. */
   'vm.import': {
     params: VMS['vm.create'].params.pick({ spec: true, start: true }).extend({
       variables: z

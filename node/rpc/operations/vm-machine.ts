@@ -55,7 +55,7 @@ export const VM_MACHINE = {
         .max(64)
         .optional()
         .describe('SHA-256 of the spec that the changes were made for; they are refused if it has changed'),
-      /** Between peers (older-peers.ts). */
+      /** Set between peers to show that no older peer has emptied the maps in `changes` (older-peers.ts). */
       intact: z.literal(true).optional(),
     }),
     answer: z.object({
@@ -77,7 +77,7 @@ export const VM_MACHINE = {
     kind: 'vm-changed',
     ...changesVm,
   },
-  /** Changes its rule of protection, which includes regular backups. Simultaneous changes all count. */
+  /** Changes a VM's protection rule, which includes regular backups. Concurrent changes do not overwrite each other. */
   'vm.protect': {
     params: named.extend(ruleChange.shape),
     answer: protection.extend({ vm: z.string() }),

@@ -200,7 +200,7 @@ export const VMS = {
     shownBy: 'godwit job watch',
   },
   'vm.forecast': forecast,
-  /** A forecast that tries the checks too. */
+  /** Forecasts a move, and also runs the move's checks against the guest. */
   'vm.rehearse': { ...forecast, reaches: 'guest' },
   'vm.plan': listOf('operation', z.object({ vm: z.string(), operation: z.string(), why: z.string() })),
 } as const satisfies Rows

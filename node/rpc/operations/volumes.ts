@@ -4,7 +4,7 @@ import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, type Rows, typedName } from './row.ts'
 
-/** In one answer of a peer, which has to fit a message with the longest paths. */
+/** The most volumes in one answer of a peer. The answer must fit a message even with the longest mount paths. */
 export const VOLUMES_PAGE = 100
 
 const word = z.string().max(64)
@@ -67,13 +67,13 @@ export const VOLUME_OPERATIONS = {
 } as const satisfies Rows
 
 export const VOLUME_QUESTIONS = {
-  /** Those of this site, in the order of their names. */
+  /** Lists a page of the volumes of the answering peer's site, ordered by name. */
   'volume.page': {
     params: z.strictObject({ after: word }),
     answer: z.array(volumeView).max(VOLUMES_PAGE),
     askers: 'mesh',
   },
-  /** What only the host of their holder knows, in the order of the names. */
+  /** Returns the usage of volumes, which only the host of their VM knows. The answer is in the order of `names`. */
   'volume.use': {
     params: z.strictObject({ names: z.array(word).max(VOLUMES_PAGE) }),
     answer: z.array(z.object({ ...use, isInUse: z.boolean() })).max(VOLUMES_PAGE),
