@@ -10,9 +10,9 @@ export const HEALTH_STATES = ['unhealthy', 'starting', 'healthy', 'given-up'] as
 
 export type HealthMark = {
   readonly state: (typeof HEALTH_STATES)[number]
-  /** Names the check, but never has the text of a command. */
+  /** The reason for the state. It names the check, but never quotes a command. */
   readonly why: string
-  /** Since it was last healthy for long. */
+  /** The number of restarts since the guest was last healthy for a long time. */
   readonly restarts: number
 }
 

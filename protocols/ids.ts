@@ -10,7 +10,7 @@ export type VmId = string
 export type ImageId = string
 /** A chunk: the hex of the SHA-256 of its bytes. */
 export type ChunkId = string
-/** A move, a job, a token: a ULID. */
+/** The id of a move, a job or a token. */
 export type Ulid = string
 
 export const peerId = matching(/^[1-9A-HJ-NP-Za-km-z]{16,64}$/, 'a peer id')
@@ -26,7 +26,7 @@ export const name = matching(
 
 const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 
-/** A ULID (github.com/ulid/spec): 48 bits of wall clock in ms, 80 random bits. */
+/** Returns a new ULID (github.com/ulid/spec): 48 bits of wall clock in ms, 80 random bits. */
 export function newUlid(wallMs: number, dice: () => number): Ulid {
   let time = ''
   for (let rest = Math.floor(wallMs), i = 0; i < 10; i++, rest = Math.floor(rest / 32))
@@ -36,14 +36,14 @@ export function newUlid(wallMs: number, dice: () => number): Ulid {
   return time + chance
 }
 
-/** Eight characters of base 36; a site never changes its id. */
+/** Returns a new site id of eight characters in base 36. A site never changes its id. */
 export function newSiteId(dice: () => number): string {
   return Array.from({ length: 8 }, () => Math.floor(dice() * 36).toString(36)).join('')
 }
 
-/** The id of the site that created the VM. */
+/** Returns the id of the site that created the VM. */
 export const siteIdOfVm = (vm: VmId): string => vm.slice(0, 8)
-/** The rest of its id. */
+/** Returns the ULID that follows the site id in a VM's id. */
 export const ulidOfVm = (vm: VmId): Ulid => vm.slice(9)
-/** A short form for people, which commands accept in place of the id. */
+/** Returns a short form of an id for display, which commands accept in place of the id. */
 export const short = (id: string): string => (id.length > 12 ? id.slice(-8) : id)

@@ -3,296 +3,369 @@ import assert from 'node:assert/strict'
 
 // Images ---------------------------------------------------------------------------------------------------------
 
-/** Compresses 1-3 % worse than 64 KiB, with a quarter of the index (measured; design.md, section 7). */
+/**
+ * The size of a chunk. It compresses 1-3 % worse than 64 KiB, but needs a quarter of the index (measured; design.md,
+ * section 7).
+ */
 export const CHUNK_BYTES = 256 * 1024
-/** Simulated images use small chunks. */
+/** The smallest chunk size. Simulated images use small chunks. */
 export const CHUNK_BYTES_MIN = 4 * 1024
 export const CHUNK_BYTES_MAX = 4 * 1024 * 1024
-/** What zstd's header adds to a chunk that does not compress. */
+/** The most bytes that zstd's framing adds to a chunk that does not compress. */
 export const CHUNK_FRAME_SLACK = 512
 export const IMAGE_BYTES_MAX = 16 * 1024 ** 4
 /**
- * How many times its size a file may unpack to when it is packed more than once, or has outgrown the disk of the host. zstd alone reaches 32,768 on zeros; packed twice, 17 TiB
- * are 60 KB, and it would take hours to read them up to IMAGE_BYTES_MAX. A small file may always unpack to UNPACKED_BYTES_FREE.
+ * The largest ratio of unpacked to packed size, for a file that is compressed more than once or has outgrown the host's
+ * disk. zstd alone reaches 32,768 on zeros. Compressed twice, 17 TiB take 60 KB, and reading them up to IMAGE_BYTES_MAX
+ * would take hours. A small file may always unpack to UNPACKED_BYTES_FREE.
  */
 export const UNPACKED_RATIO_MAX = 4_096
 export const UNPACKED_BYTES_FREE = 1024 ** 3
-/** Packed data packs again only where it stands for gigabytes of zeros. So much of it from a sixteenth of that is refused before it is unpacked. */
+/**
+ * A file that is compressed twice is refused early if this much of its inner compressed data comes from less than a
+ * sixteenth as many bytes. Compressed data compresses again only where it stands for gigabytes of zeros.
+ */
 export const REPACKED_BYTES_MAX = 4 * 1024 ** 2
-/** The files in all layers of a container's image, with their holes. Its conversion needs twice as much room. */
+/**
+ * The largest total size of the files in all layers of a container image, including their holes. The conversion needs
+ * twice as much disk space.
+ */
 export const CONTAINER_BYTES_MAX = 64 * 1024 ** 3
-/** Entries in all of its layers; mkfs.erofs keeps them in memory. */
+/** The most entries in all layers of a container image. mkfs.erofs keeps them in memory. */
 export const CONTAINER_FILES_MAX = 1_000_000
-/** Twice what Docker can run. */
+/** The most layers of a container image, twice as many as Docker can run. */
 export const CONTAINER_LAYERS_MAX = 256
-/** With the data folder before it, a path stays below the 4,096 bytes that Linux takes. */
+/** The longest path in a container image. Prefixed with the data folder, it stays below Linux's limit of 4,096 bytes. */
 export const CONTAINER_PATH_BYTES_MAX = 1_024
-/** For one program of a conversion: the largest image at 8 Mbit/s. */
+/** The timeout for each program that converts a container image. It is enough to download the largest image at 8 Mbit/s. */
 export const CONTAINER_TOOL_MS = 24 * 3_600_000
-/** A registry that is a cache may fetch a layer before it sends any of it. */
+/** How long a registry may send nothing. A caching registry may fetch a whole layer before it sends any of it. */
 export const REGISTRY_SILENT_MS = 120_000
-/** A manifest on disk takes up to 2 GiB; in memory, 32 KiB of its tree and 6 bytes per chunk during a download. */
+/**
+ * The most chunks of an image. Its manifest then takes up to 2 GiB on disk. In memory it takes 32 KiB for the tree, and
+ * 6 bytes per chunk during a download.
+ */
 export const IMAGE_CHUNKS_MAX = IMAGE_BYTES_MAX / CHUNK_BYTES
-/** A file of the chunk store: a terabyte is 4,096 files. */
+/** The largest segment file of the chunk store. A terabyte takes 4,096 files. */
 export const SEGMENT_BYTES_MAX = 256 * 1024 ** 2
-/** Between runs of the housekeeping, which verifies, repairs and collects chunks. */
+/** The interval between runs of the housekeeping, which verifies, repairs and collects chunks. */
 export const HOUSEKEEPING_MS = 60_000
-/** Verified in one run: 100 GiB take 7 h, a terabyte 3 days. */
+/** The bytes that one housekeeping run verifies. Scrubbing 100 GiB takes 7 h, and a terabyte 3 days. */
 export const SCRUB_BYTES = 256 * 1024 ** 2
 /** A store larger than SCRUB_BYTES is scrubbed at most once in this time, because scrubbing costs a tenth of a slow core. */
 export const SCRUB_PASS_MS = 6 * 3_600_000
-/** A twentieth of what a small disk can do, so that guests do not notice. */
+/** The disk bandwidth of the housekeeping. It is a twentieth of a small disk's speed, so that guests do not notice. */
 export const HOUSEKEEPING_BYTES_PER_SECOND = 8 * 1024 ** 2
-/** Between collections of chunks that no manifest names. */
+/** The interval between garbage collections of chunks that no manifest names. */
 export const COLLECT_MS = 24 * 3_600_000
-/** The same after images were deleted. A collection reads the whole index, and expired points are deleted all the time. */
+/**
+ * The interval between garbage collections after images were deleted. A collection reads the whole index, and expired
+ * recovery points are deleted all the time.
+ */
 export const COLLECT_SOON_MS = 600_000
-/** A segment is rewritten when less of it is in use. */
+/** A segment is rewritten when less than this fraction of it is in use. */
 export const COLLECT_LIVE_MAX = 0.75
-/** Estimated size of compressed chunks, as a part of their content. File systems take 0.36 (measured). */
+/** The estimated size of compressed chunks, as a fraction of their content. File systems were measured at 0.36. */
 export const FRAME_SHARE = 0.5
-/** Of the disk, kept free of images for logs and journals. */
+/** The fraction of the disk that images must leave free for logs and journals. */
 export const DISK_RESERVE_SHARE = 0.02
 
-/** The default of `store.mergeAfter`. A merge runs some programs and reads the index of the store, so less is not worth one. */
+/**
+ * The default of `store.mergeAfter`. A merge runs some programs and reads the index of the store, which is not
+ * worthwhile for less data.
+ */
 export const MERGE_AFTER_MIB = 32
 
 /** The default of `store.mergeStep`. Each step holds the guest's requests for some milliseconds. */
 export const MERGE_STEP_MIB = 1_024
-/** The free room that LevelDB needs to open again after a failed write: for its log as a table, a new log and a new manifest. */
+/**
+ * The free disk space that LevelDB needs to open again after a failed write: for its log as a table, a new log and a
+ * new manifest.
+ */
 export const DATABASE_REOPEN_BYTES = 8 * 1024 ** 2
-/** `image prune`, for which an operator waits: half of what a small disk can do. */
+/** The disk bandwidth of `image prune`, for which an operator waits. It is half of a small disk's speed. */
 export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
-/** On one peer. */
+/** The most pinned images on one peer. */
 export const PINS_MAX = 4_096
-/** Images in one question whether another peer has them. */
+/** The most images in one request that asks another peer to confirm that it has copies. */
 export const CONFIRM_COPY_IMAGES_MAX = 64
-/** Peers that are asked this. */
+/** The most peers that are asked to confirm that they have copies. */
 export const CONFIRM_COPY_PEERS_MAX = 32
-/** A peer takes seconds to look up the chunks of a terabyte. */
+/** The timeout for confirming copies. A peer takes seconds to look up the chunks of a terabyte. */
 export const CONFIRM_COPY_WAIT_MS = 10_000
-/** How long an answer is relied on; a disk may fail later. */
+/** How long a peer's confirmation of a copy is trusted, since that peer's disk may fail later. */
 export const CONFIRM_COPY_MS = 300_000
 assert(CONFIRM_COPY_WAIT_MS * 4 <= CONFIRM_COPY_MS)
-/** A host's report of damage names at most this many VMs, as many points, and as many other users. */
+/** A host's report of damage names at most this many VMs, as many points, and as many other users of the damaged data. */
 export const DAMAGE_NAMES_MAX = 8
-/** Before a damaged image is requested again that no peer could repair. */
+/** The delay before retrying a damaged image that no peer could repair. */
 export const REPAIR_RETRY_MS = 600_000
 
 // Downloads from peers -------------------------------------------------------------------------------------------
 
-/** Requested from one peer and not received, until its bandwidth-delay product is known. */
+/** The bytes that may be outstanding from one peer until its bandwidth-delay product is known. */
 export const IN_FLIGHT_BYTES_MIN = 1024 * 1024
 export const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
-/** Sources of one download. */
+/** The most sources of one download. */
 export const SOURCES_MAX = 32
-/** Sources are counted in bytes (migration/swarm/download-state.ts). */
+/** A count of sources is stored in one byte (migration/swarm/download-state.ts). */
 assert(SOURCES_MAX < 256)
-/** Chunks requested from one source and not received. */
+/** The most outstanding chunk requests to one source. */
 export const REQUESTS_PER_SOURCE_MAX = 512
-/** Chunks that one message names, in 20 KiB. */
+/** The most chunks that one message names, which takes 20 KiB. */
 export const INDEXES_MAX = 4_096
-/** Chunks of one download in memory: requested, or waiting for the disk. */
+/** The most bytes of one download in memory, counting chunks that are requested or wait for the disk. */
 export const DOWNLOAD_BYTES_MAX = 64 * 1024 * 1024
 assert(IN_FLIGHT_BYTES_MAX * 2 <= DOWNLOAD_BYTES_MAX)
-/** The same for all downloads of a peer together. */
+/** The most bytes in memory for all downloads of a peer together. */
 export const DOWNLOADS_BYTES_MAX = 4 * DOWNLOAD_BYTES_MAX
-/** At once on one peer: of first copies, and of later replicas; of all others four times as many. More wait (migration/swarm/download-queue.ts). */
+/**
+ * A peer runs at most this many downloads of first copies, as many of later replicas, and four times as many others.
+ * Further downloads wait (migration/swarm/download-queue.ts).
+ */
 export const DOWNLOADS_MAX = 6
-/** Downloads that wait on one peer. More are refused. */
+/** The most downloads that wait on one peer. Further downloads are refused. */
 export const DOWNLOADS_QUEUED_MAX = 2_048
-/** One part of a manifest: a tenth of a second at 20 Mbit/s. */
+/** The size of the parts in which a manifest is sent. A part takes a tenth of a second at 20 Mbit/s. */
 export const SWARM_PART_BYTES = 256 * 1024
-/** Hashes of a manifest that are sent and verified together: 2 MiB, for 16 GiB of an image. */
+/**
+ * The number of a manifest's hashes that are sent and verified as one group. A group takes 2 MiB, and covers 16 GiB of
+ * an image.
+ */
 export const MANIFEST_GROUP_CHUNKS = 64 * 1024
 export const MANIFEST_GROUPS_MAX = IMAGE_CHUNKS_MAX / MANIFEST_GROUP_CHUNKS
-/** 32 bytes for each hash. Runs of zeros take less. */
+/** The largest encoded group of a manifest, with 32 bytes for each hash. Runs of zeros take less. */
 export const MANIFEST_GROUP_BYTES_MAX = MANIFEST_GROUP_CHUNKS * 32 + 16
-/** Groups requested from one source and not received. */
+/** The most outstanding requests for manifest groups to one source. */
 export const MANIFEST_GROUPS_AHEAD = 2
-/** Hashes that are sent together where a manifest differs from an earlier one. More need fewer sums, and send more that is equal. */
+/**
+ * The number of hashes in a slice, the unit that is sent where a manifest differs from an earlier one. Larger slices
+ * need fewer checksums, but send more unchanged hashes.
+ */
 export const MANIFEST_SLICE_CHUNKS = 8
-/** Such slices in one message. */
+/** The most slices of a manifest in one message. */
 export const MANIFEST_SLICES_MAX = SWARM_PART_BYTES / (MANIFEST_SLICE_CHUNKS * 32)
-/** Groups that are compared with a source at once: a terabyte takes 16 round trips. */
+/** The number of manifest groups that are compared with a source at once. A terabyte takes 16 round trips. */
 export const MANIFEST_CHANGES_AHEAD = 8
-/** Differences are fetched again after an interruption, groups are not. So beyond this a manifest is fetched in groups: 13 s at 5 Mbit/s. */
+/**
+ * A manifest whose differences exceed this size (13 s at 5 Mbit/s) is fetched in groups instead. After an interruption
+ * differences have to be fetched again, but groups do not.
+ */
 export const MANIFEST_CHANGES_BYTES_MAX = 8 * 1024 ** 2
 /** For how long a downloaded image counts as complete without a look-up of all its chunks. */
 export const COMPLETE_MS = 900_000
-/** Images that are remembered as complete: the newest of each replicated disk is enough. */
+/** The most images that are remembered as complete. The newest image of each replicated disk is enough. */
 export const COMPLETE_IMAGES_MAX = 4_096
-/** Sources of one manifest. */
+/** The most sources from which one manifest is fetched. */
 export const MANIFEST_SOURCES_MAX = 4
-/** Incomplete manifests kept for the next attempt: 128 MiB each for a terabyte. */
+/** The most incomplete manifests that are kept for the next attempt. The manifest of a terabyte takes 128 MiB. */
 export const MANIFEST_DRAFTS_KEPT = 8
-/** A manifest for a peer of the first release, which takes it as one stream: 2 TiB of disk. */
+/** The largest manifest for a peer of the first release, which receives it as one stream. It covers a disk of 2 TiB. */
 export const MANIFEST_BYTES_MAX = 320 * 1024 * 1024
-/** Chunks listed for a source that lacks the manifest: 2 MiB, for 16 GiB of an image. */
+/**
+ * The most chunks that are listed for a source that lacks the manifest. The list takes 2 MiB, and covers 16 GiB of an
+ * image.
+ */
 export const LISTED_CHUNKS_MAX = 64 * 1024
-/** Chunks in one section of a have-map, in 128 KiB. */
+/** The number of chunks in one section of a have-map, which takes 128 KiB. */
 export const HAVE_SECTION_CHUNKS = 1024 * 1024
-/** Chunks in one question about what a peer holds: a fifth of a second of look-ups. */
+/**
+ * The most chunks in one availability query, which asks a peer which chunks it holds. The look-ups take a fifth of a
+ * second.
+ */
 export const AVAILABILITY_CHUNKS_MAX = 64 * 1024
-/** Chunks in a sample: finds a peer that holds 2 % of the missing chunks with a probability of 99 %. */
+/**
+ * The most chunks in a sample. With a probability of 99 %, such a sample finds a peer that holds 2 % of the missing
+ * chunks.
+ */
 export const AVAILABILITY_SAMPLE_MAX = 256
-/** Chunks that a peer looks up for one other peer, on average. */
+/** The average rate at which a peer looks up chunks for one other peer. */
 export const AVAILABILITY_CHUNKS_PER_SECOND = 64 * 1024
-/** The same in one burst: a terabyte. */
+/** The most chunks that a peer looks up for one other peer in a burst, which covers a terabyte. */
 export const AVAILABILITY_CHUNKS_AT_ONCE = 4 * 1024 * 1024
-/** Cost of a question in addition to its chunks: limits small ones to 64 a second. */
+/** The fixed cost of an availability query in the rate limit, counted in chunks. It limits small queries to 64 a second. */
 export const AVAILABILITY_QUESTION_CHUNKS = 1_024
 assert(AVAILABILITY_CHUNKS_MAX + AVAILABILITY_QUESTION_CHUNKS < AVAILABILITY_CHUNKS_AT_ONCE)
-/** Such questions in progress for all peers; each may hold a manifest in memory. */
+/** The most availability queries that a peer works on at once, for all peers. Each may hold a manifest in memory. */
 export const AVAILABILITY_IN_PROGRESS_MAX = 8
-/** Then a peer is shown as silent. */
+/** The timeout of an availability query, after which the peer is shown as silent. */
 export const AVAILABILITY_MS = 2_000
-/** Indexed chunks of the base images under guests' disks: 256 GiB, in up to 36 MiB of memory. */
+/**
+ * The most chunks in the index of the base images under guests' disks. They cover 256 GiB, and take up to 36 MiB of
+ * memory.
+ */
 export const BASES_CHUNKS_MAX = 1024 * 1024
-/** Peers that `image locations` asks, those of this site first. */
+/** The most peers that `image locations` asks. The peers of this site come first. */
 export const LOCATED_PEERS_MAX = 256
-/** Peers that `image pull --dry-run` asks. */
+/** The most peers that `image pull --dry-run` asks. */
 export const PLANNED_PEERS_MAX = 64
-/** Images whose last known locations are remembered. */
+/** The most images whose last known locations are remembered. */
 export const LOCATED_IMAGES_KEPT = 16
-/** Peers asked at once for a sample of what they hold: those of this site, and the nearest others. */
+/**
+ * The most peers that are asked at once which chunks of a sample they hold. They are the peers of this site and of the
+ * nearest other sites.
+ */
 export const NEIGHBOURS_MAX = 24
-/** Other sites among them, with two peers each. */
+/** The most other sites that are asked about a sample, with two peers each. */
 export const NEIGHBOUR_SITES_MAX = 4
-/** After this silence of a source, its chunks are requested from others as well. */
+/** The shortest silence of a source after which its chunks are also requested from other sources. */
 export const LATE_MS_MIN = 250
-/** Between checks of a download for late chunks. */
+/** The interval at which a download checks for late chunks. */
 export const PICK_MS = 50
-/** A silent source that owes chunks is disconnected: at 1 Mbit/s a chunk takes 2 s. */
+/** A source with outstanding requests is disconnected after being silent for this long. At 1 Mbit/s a chunk takes 2 s. */
 export const SOURCE_SILENT_MS = 10_000
 /** A download that receives nothing for this long fails. */
 export const NO_SOURCE_MS = 20_000
 assert(SOURCE_SILENT_MS < NO_SOURCE_MS)
-/** Between searches of the directory for more sources, at the start of a download. */
+/** The interval between DHT searches for more sources at the start of a download. */
 export const FIND_SOURCES_MS_MIN = 1_000
-/** Between later searches. */
+/** The interval between DHT searches for more sources later in a download. */
 export const FIND_SOURCES_MS = 10_000
-/** One search: a few hops over slow links. */
+/** The timeout of one DHT search for sources, which allows a few hops over slow links. */
 export const FIND_SOURCES_TIMEOUT_MS = 5_000
-/** Before a lost source is dialled again; doubles each time. */
+/** The first delay before a lost source is dialled again. The delay doubles each time. */
 export const RECONNECT_MS_MIN = 500
 export const RECONNECT_MS_MAX = 8_000
-/** A source that has nothing to offer is replaced after this. */
+/** A source that has nothing to offer is replaced after this time. */
 export const IDLE_SOURCE_MS = 2_000
 /** How long a peer that sent a corrupt chunk is avoided. */
 export const BAN_MS = 600_000
-/** Channels on which a peer serves chunks. */
+/** The most channels on which a peer serves chunks. */
 export const SERVED_CHANNELS_MAX = 256
-/** Lists of chunks that a peer keeps for downloads without a manifest, at 10 MiB each. */
+/** The most chunk lists that a source keeps for downloads whose manifest it lacks. Each list takes 10 MiB. */
 export const SERVED_LISTS_MAX = 16
-/** Read from disk for one channel and not sent. */
+/** The most bytes that a source has read from disk for one channel but not yet sent. */
 export const SERVE_AHEAD_BYTES_MAX = 1024 * 1024
-/** Reads of the chunk store for all channels, so that VMs get their share of the disk. */
+/** The most concurrent reads of the chunk store for all channels, so that VMs get their share of the disk. */
 export const SERVE_READS_MAX = 16
-/** New chunks are announced together after this. */
+/** The delay after which newly stored chunks are announced in one batch. */
 export const HAVE_MORE_MS = 50
-/** The same to another site, for chunks that a peer of this site already announced. */
+/** The delay before another site is told of new chunks that a peer of this site has already announced. */
 export const HAVE_COPIES_MS = 1_000
 
 // BitTorrent and HTTP --------------------------------------------------------------------------------------------
 
-/** The hashes of TORRENT_PIECES_MAX pieces, and as much again for names. */
+/** The largest .torrent file, which holds the hashes of TORRENT_PIECES_MAX pieces and as many bytes again for names. */
 export const TORRENT_BYTES_MAX = 16 * 1024 * 1024
-/** The largest bitfield that bittorrent-protocol takes. */
+/** The most pieces of a torrent. This is the largest bitfield that the library bittorrent-protocol accepts. */
 export const TORRENT_PIECES_MAX = 400_000
-/** One BitTorrent block. */
+/** The smallest piece of a torrent, which is one BitTorrent block. */
 export const TORRENT_PIECE_BYTES_MIN = 16 * 1024
-/** A piece is in memory until its hash is verified. */
+/** The largest piece of a torrent. A piece stays in memory until its hash is verified. */
 export const TORRENT_PIECE_BYTES_MAX = 64 * 1024 * 1024
-/** Pieces of a published image, as long as larger pieces are possible: a .torrent of 1.3 MiB. */
+/** The most pieces of a published image, unless the pieces cannot be made larger. That many make a .torrent of 1.3 MiB. */
 export const TORRENT_PIECES_WANTED = 64 * 1024
 assert(IMAGE_BYTES_MAX / TORRENT_PIECE_BYTES_MAX <= TORRENT_PIECES_MAX)
 export const TORRENT_FILES_MAX = 10_000
 export const TRACKERS_MAX = 32
-/** Peers named by an operator or a magnet link. */
+/** The most BitTorrent peers that an operator or a magnet link may name. */
 export const TORRENT_PEERS_NAMED_MAX = 64
-/** A magnet link without metadata fails after this. */
+/** The timeout for fetching the metadata of a magnet link. */
 export const TORRENT_METADATA_MS = 60_000
-/** An import that receives nothing fails after this; the next attempt continues it. */
+/** An import that receives nothing for this long fails. The next attempt resumes it. */
 export const OUTSIDE_SILENCE_MS = 10 * 60_000
-/** What BitTorrent clients request at once. */
+/** The size of the block that BitTorrent clients ask for in one request. */
 export const TORRENT_BLOCK_BYTES = 16 * 1024
-/** Requested by one import and not stored: a tenth of a second at 5 Gbit/s, or two larger pieces. */
+/**
+ * The most bytes that one import has requested but not yet stored: a tenth of a second at 5 Gbit/s. With larger pieces
+ * the window is two pieces.
+ */
 export const OUTSIDE_WINDOW_BYTES = 64 * 1024 * 1024
-/** At once; each has a thread. */
+/** The most imports from outside the mesh that run at once. Each has its own thread. */
 export const OUTSIDE_IMPORTS_MAX = 4
-/** Connections of one import, and of one published address. */
+/** The most BitTorrent connections of one import, and of one address at which images are published. */
 export const TORRENT_PEERS_MAX = 48
-/** Before an image is published again whose address was not available. */
+/** The delay before retrying to publish an image whose address was not available. */
 export const REPUBLISH_MS = 60_000
-/** Images that one peer publishes. */
+/** The most images that one peer publishes. */
 export const PUBLICATIONS_MAX = 256
-/** A bitfield of TORRENT_PIECES_MAX, or a block of 128 KiB. */
+/** The largest BitTorrent message, which fits a bitfield of TORRENT_PIECES_MAX pieces or a block of 128 KiB. */
 export const TORRENT_MESSAGE_BYTES_MAX = 256 * 1024
 assert(TORRENT_PIECES_MAX / 8 < TORRENT_MESSAGE_BYTES_MAX)
-/** Requested by one BitTorrent peer and not sent; its further requests wait. */
+/** The most unsent bytes that are in progress for one BitTorrent peer. Its further requests wait. */
 export const TORRENT_UNSENT_BYTES_MAX = 1024 * 1024
-/** Waiting requests of one BitTorrent peer. Other clients send up to 500. */
+/** The most waiting requests of one BitTorrent peer. Other clients send up to 500. */
 export const TORRENT_REQUESTS_MAX = 2_048
-/** Unpacked chunks of published images. */
+/** The size of the cache for decompressed chunks of published images. */
 export const TORRENT_CACHE_BYTES = 32 * 1024 * 1024
-/** A thread of the gateway that does not answer is restarted after this. */
+/** A thread of the BitTorrent and HTTP gateway is restarted if it does not answer for this long. */
 export const GATEWAY_SILENCE_MS = 20_000
 
 // Blocks: parts of chunks that the destination lacks -------------------------------------------------------------
 
-/** Blocks in one list: a terabyte of content, with 1.5 GiB of fingerprints. Larger images have no list. */
+/**
+ * The most blocks in an image's block list: a terabyte of content, with 1.5 GiB of fingerprints. Larger images have no
+ * list.
+ */
 export const BLOCK_LIST_BLOCKS_MAX = 2 ** 28
-/** Fingerprints in the sketch of an image: one of 256 blocks, up to 16 GiB. */
+/** The most fingerprints in the sketch of an image. The sketch samples one block in 256 for images of up to 16 GiB. */
 export const SKETCH_FINGERPRINTS_MAX = 16 * 1024
-/** Similar images that one download compares blocks with; more gain next to nothing. */
+/** The most similar images in which one download looks for matching blocks. More images gain almost nothing. */
 export const BASES_MAX = 4
-/** Blocks looked up at once: 1,024 chunks, with 1.7 MiB of index. */
+/** The most blocks that are looked up at once. They make 1,024 chunks, and need an index of 1.7 MiB. */
 export const WINDOW_BLOCKS_MAX = 64 * 1024
-/** Chunks whose fingerprints one message requests. */
+/** The most chunks whose fingerprints one message requests. */
 export const PRINTS_CHUNKS_MAX = 1_024
 export const PRINTS_BYTES_MAX = WINDOW_BLOCKS_MAX * 6
-/** Chunks whose blocks are sent in one frame. */
+/** The most chunks whose blocks are sent in one frame. */
 export const BATCH_CHUNKS_MAX = 1_024
-/** Blocks that zstd compresses together. */
+/** The most bytes of blocks that zstd compresses together. */
 export const BATCH_BYTES_MAX = 16 * 1024 ** 2
-/** The dictionary of a batch has this many chunks at zstd's hard level; half as many cost a third more bytes (decision 13). */
+/**
+ * The most chunks in the dictionary of a batch, used at zstd's high compression level. Half as many chunks cost a third
+ * more bytes (decision 13).
+ */
 export const DICTIONARY_CHUNKS_MAX = 60
 export const DICTIONARY_BYTES_MAX = 15 * 1024 ** 2
-/** zstd's window for a batch and its dictionary: 32 MiB of memory. */
+/** The base-2 logarithm of zstd's window for a batch and its dictionary. The window takes 32 MiB of memory. */
 export const DELTA_WINDOW_LOG_MAX = 25
 assert(2 ** DELTA_WINDOW_LOG_MAX > BATCH_BYTES_MAX + DICTIONARY_BYTES_MAX)
-/** Requests for blocks that a source works on; each holds a batch and a dictionary. */
+/** The most block requests that a source works on at once. Each holds a batch and a dictionary in memory. */
 export const BLOCK_JOBS_MAX = 2
-/** Compressed blocks that wait for slow channels; beyond it further requests wait too. */
+/** The most bytes of compressed blocks that wait for slow channels. Beyond this limit further requests wait too. */
 export const BLOCK_UNSENT_BYTES_MAX = 32 * 1024 ** 2
-/** A source that works on a request for blocks says so this often: it may miss four turns before it counts as silent. */
+/**
+ * The interval of a source's heartbeats while it works on a block request. It may miss four heartbeats before it counts
+ * as silent.
+ */
 export const BLOCK_HEARTBEAT_MS = 2_000
-/** After this long at one request its work is taken to hang, and whole chunks are requested. An idle core needs half a second. */
+/**
+ * The timeout of one block request, after which whole chunks are requested instead. An idle core needs half a second
+ * for a request.
+ */
 export const BLOCK_ANSWER_MS = 120_000
-/** Work on blocks that completes no chunk keeps a download alive this long: lists at both ends, fingerprints, a batch. */
+/**
+ * How long work on blocks keeps a download alive without completing a chunk. It covers making the block lists at both
+ * ends, the fingerprints and one batch.
+ */
 export const BLOCK_WORK_MS = 300_000
-/** Between checks for images without a block list. */
+/** The interval between checks for images without a block list. */
 export const LISTING_MS = 60_000
-/** Before an incomplete image is checked again. */
+/** The delay before an incomplete image is considered for a block list again. */
 export const LISTING_AGAIN_MS = 3_600_000
 /** A block list is made at this rate of stored bytes. That takes a tenth of one core, and 15 to 32 s for a GiB of content. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
-/** How long a forecast, or a download for a guest that is off, waits for the lists of recent images. */
+/** How long a forecast, or a download for a guest that is off, waits for the block lists of recent images. */
 export const LISTING_TIMEOUT_MS = 5_000
-/** The same for other downloads of some size: an idle host lists 10 GiB in this time. */
+/** The longest that a large download that is not urgent waits for block lists. An idle host lists 10 GiB in this time. */
 export const LISTING_TIMEOUT_MS_MAX = 60_000
-/** Fewest chunks that one of several sources sends as blocks. */
+/** The fewest chunks that one of several sources is assigned to send as blocks. */
 export const LEND_CHUNKS_MIN = 64
-/** Channels on which a source is asked for the cost of blocks; each holds a manifest. */
+/** The most channels on which a source estimates the cost of block transfers. Each holds a manifest in memory. */
 export const COST_CHANNELS_MAX = 8
-/** Sent to measure the speed of a link: a twentieth of a second at 20 MiB/s. */
+/** The most bytes that are sent to measure the speed of a link. They take a twentieth of a second at 20 MiB/s. */
 export const COST_SAMPLE_BYTES_MAX = 1024 ** 2
 /** How long a cost estimate may take. What is not measured by then is extrapolated. */
 export const COST_MS = 15_000
-/** Windows of fingerprints that an estimate fetches: 4 GiB of content, in 6 MiB. The rest is extrapolated. */
+/**
+ * The most windows of fingerprints that a cost estimate fetches. They take 6 MiB and cover 4 GiB of content, and the
+ * rest is extrapolated.
+ */
 export const COST_WINDOWS_MAX = 16
-/** Blocks compressed for the estimates of one peer in a burst: three estimates. */
+/**
+ * The most bytes of blocks that a source compresses in a burst for one peer's cost estimates, enough for three
+ * estimates.
+ */
 export const COST_BYTES_AT_ONCE = 1024 ** 3
-/** And on average: a tenth of one core. */
+/** The average rate at which a source compresses blocks for one peer's cost estimates. It takes a tenth of one core. */
 export const COST_BYTES_PER_SECOND = 2 * 1024 ** 2

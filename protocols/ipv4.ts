@@ -9,7 +9,7 @@ export const numberOf = (address: string): number =>
 export const printAddress = (number: number): string =>
   [24, 16, 8, 0].map((shift) => (number >>> shift) & 255).join('.')
 
-/** Of a subnet, of a host's address with its prefix, or of one address. */
+/** Returns the address range of a subnet, of a host's address with its prefix, or of a single address. */
 export function rangeOf(subnet: string): { first: number; size: number; prefix: number } {
   const [address = '', prefix = '32'] = subnet.split('/')
   const [number, size] = [numberOf(address), 2 ** (32 - Number(prefix))]

@@ -1,7 +1,10 @@
 /** Bounds of parsed JSON from outside. JSON.parse takes any depth, and whatever walks its result then runs out of stack. */
 import { JSON_DEPTH_MAX } from './limits.ts'
 
-/** What is wrong with it, for a sentence; undefined within the bounds. @param keysMax Of all its maps together. */
+/**
+ * Returns the part of an error message that says which bound a value exceeds, or undefined if it exceeds none.
+ * @param keysMax The most keys in all of the value's maps together.
+ */
 export function whyUnbounded(value: unknown, keysMax = Infinity): string | undefined {
   let keys = 0
   let level = [value]

@@ -1,13 +1,15 @@
 /**
- * When a connection is pinged, and when it is closed. Whatever arrives on it is a sign of life for all protocols.
+ * Decides when a connection is pinged, and when it is closed. Whatever arrives on it is a sign of life for all
+ * protocols.
  *
  *   need      for                                        is pinged
  *   brisk     the own site, open channels, a loud mesh   every PING_EVERY_MS
  *   standing  neighbours, relays, held requests          after KEEP_ALIVE_MS of silence, or when an answer is overdue
  *   spare     all others                                 when an answer is overdue; closed after UNUSED_MS of silence
  *
- * The two ends agree on nothing: the end that needs a connection pings it before the other one would close it. A peer of an earlier
- * version pings all its connections, and so keeps them.
+ * A loud mesh is a mesh that is not in quiet mode. The two ends negotiate nothing: the end that needs a connection
+ * pings it before the other one would close it. A peer of an earlier version pings all its connections, and so keeps
+ * them.
  */
 import assert from 'node:assert/strict'
 import type { PeerId } from './ids.ts'
@@ -18,7 +20,10 @@ import type { Neighbours } from './transport.ts'
 export type Need = 'brisk' | 'standing' | 'spare'
 
 export type Activity = {
-  /** When anything but a message of membership last arrived. Rumours go to any connected peer, and must keep no connection open. */
+  /**
+   * When anything but a SWIM message last arrived. SWIM gossips to any connected peer, which must not keep a connection
+   * open.
+   */
   usedMs: number
   /** Since when this peer expects an answer; Infinity while it expects none. */
   askedMs: number
@@ -27,11 +32,14 @@ export type Activity = {
 
 /** How often `dueOf` is called. */
 export const PING_EVERY_MS = 5_000
-/** A round trip with a retransmission. A frame that follows an arrival sooner is taken for its answer. */
+/**
+ * The time after which an answer is overdue: one round trip with a retransmission. A frame that this peer sends sooner
+ * after an arrival counts as a reply, and expects no answer.
+ */
 const ANSWER_MS = 1_000
 /** The round trip of a connection that is never silent is measured this often. */
 const MEASURE_MS = 1_800_000
-/** From then on the other end may close the connection at any moment. */
+/** The idle time after which the other end may close the connection at any moment. */
 const EXPIRING_MS = UNUSED_MS - 2 * PING_EVERY_MS
 assert(KEEP_ALIVE_MS + 4 * PING_EVERY_MS < EXPIRING_MS)
 
@@ -70,10 +78,16 @@ export function sent(activity: Activity, what: 'frame' | 'request', nowMs: numbe
     activity.askedMs = Math.min(activity.askedMs, nowMs)
 }
 
-/** Such a connection takes no new request, and its end says nothing about the peer. */
+/**
+ * Whether an idle spare connection is about to be closed. It then takes no new request, and its closing says nothing
+ * about the peer's health.
+ */
 export const isExpiring = ({ usedMs }: Activity, need: () => Need, nowMs: number): boolean =>
   nowMs - usedMs >= EXPIRING_MS && need() === 'spare'
 
-/** Added to the timeout of a request that first has to dial on demand. `isKnown`: the peer is connected, or its last dial has failed. */
+/**
+ * Returns the extra timeout for a request that first has to dial on demand. `isKnown` means that the peer is connected,
+ * or that its last dial has failed.
+ */
 export const dialAllowanceMs = ({ standing }: Neighbours, peer: PeerId, isKnown: boolean): number =>
   isKnown || standing === undefined || standing.has(peer) ? 0 : DIAL_MS_MAX

@@ -1,12 +1,13 @@
 /**
- * A console, a screen, a command or a TCP connection in a guest, between the peer where it was typed and the guest's host. That peer has asked the host for it
- * (`vm.console`, `vm.screen`, `vm.exec`, `vm.forward`) and got a ticket. The same frames go between the command line and its peer.
+ * Carries a guest's console, screen, command or TCP connection between the operator's peer and the guest's host. The
+ * operator's peer has asked the host for the session (`vm.console`, `vm.screen`, `vm.exec`, `vm.forward`) and got a
+ * ticket. The same frames go between the command line and its peer.
  *
  *   asker                             host
  *     ── open ──────────────────────▶
  *     ◀───────────────── connected ──     a TCP connection: the guest has accepted it
  *     ◀─ data ─ read ─ end ─────────▶     both ways
- *     ── take ──────────────────────▶     a console: type instead of the one who does
+ *     ── take ──────────────────────▶     a console: take the keyboard from its current user
  *     ◀──── typist ─ skipped ─ exit ──
  *     ◀─────────────────────── bye ──     then the host closes the channel
  *
@@ -27,27 +28,30 @@ const frame = tagged({
   open: record({ ticket: matching(TICKET, '32 hex digits') }),
   data: record({
     bytes: bytes(GUEST_DATA_BYTES_MAX),
-    /** What a command wrote to its standard error. */
+    /** Whether the bytes are from a command's standard error. */
     isError: optional(boolean),
   }),
   read: record({ bytes: integer(1, GUEST_WINDOW_BYTES) }),
   /** The sender has no more data. */
   end: record({}),
   take: record({}),
-  /** Who types on a console; an empty name for nobody. */
+  /** Names the user who has the keyboard of a console. The name is empty if nobody has it. */
   typist: record({ name: clipped(128), isYou: boolean }),
-  /** Output of a console that this watcher does not get, because its link is slower than the guest. */
+  /** Reports console output that was dropped for this viewer, because the viewer's link is slower than the guest. */
   skipped: record({ bytes: integer(1, Number.MAX_SAFE_INTEGER) }),
   /** A command in the guest has ended, by itself or by a signal. */
   exit: record({
     code: integer(0, 2 ** 32),
     signal: optional(integer(0, 128)),
-    /** The end of its output is missing: the agent keeps the first 16 MiB. */
+    /** Whether the end of the command's output is missing, because the guest agent keeps only the first 16 MiB. */
     isCut: optional(boolean),
   }),
   /** Why the host closes the channel: a failure, as in an answer to a request. */
   bye: record({ failure: bytes(FAILURE_BYTES_MAX) }),
-  /** The asker sends no data before it. `exit` follows when both directions have ended. */
+  /**
+   * The guest has accepted a TCP connection. The requester sends no data before this frame. `exit` follows when both
+   * directions have ended.
+   */
   connected: record({}),
 })
 
@@ -55,13 +59,13 @@ export type GuestFrame = Of<typeof frame>
 export const guestFrame = codec('guest', frame, GUEST_DATA_BYTES_MAX + 256)
 
 const logAsk = record({
-  /** A VM that the asking peer has now. */
+  /** A VM that has moved to the requesting peer. */
   vm: vmId,
 })
 const logAnswer = record({
-  /** The answering peer, for people. */
+  /** The display name of the answering peer. */
   host: clipped(128),
-  /** The end of the VM's serial log there, compressed with zstd; empty when there is none. */
+  /** The end of the VM's serial log on the answering peer, compressed with zstd. It is empty if there is no log. */
   log: bytes(GUEST_LOG_CARRIED_BYTES_MAX + 1_024),
 })
 export const guestLogAsk = codec('guest-log-ask', logAsk, 256)

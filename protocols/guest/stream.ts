@@ -3,17 +3,17 @@ import { GUEST_DATA_BYTES_MAX, GUEST_WINDOW_BYTES } from '../limits.ts'
 import { isUnknown } from '../shape.ts'
 import { type GuestFrame, guestFrame } from './messages.ts'
 
-/** What a link carries besides data. */
+/** The control frames that a link carries besides data. */
 export type GuestControl = Exclude<GuestFrame, { kind: 'open' | 'data' | 'read' | 'end' }>
 
 export type GuestLink = { send(frame: Uint8Array): void; close(): void }
 
 export type GuestEvents = {
-  /** Call `used` once it is written where it goes: the other end waits for that. */
+  /** Receives data. Call `used` once the data is written to its destination, because the other end waits for that. */
   data(bytes: Uint8Array, isError: boolean): void
   /** The other end has no more data. */
   ended?(): void
-  /** The other end has used data, and nothing waits here. */
+  /** Called when the other end has acknowledged data and this end's send queue is empty. */
   drained?(): void
   control?(message: GuestControl): void
 }
@@ -31,12 +31,12 @@ export class GuestStream {
     this.#on = events
   }
 
-  /** How much may be written now. */
+  /** The number of bytes that can be written without waiting. */
   get room(): number {
     return this.#waiting.length > 0 ? 0 : Math.max(0, GUEST_WINDOW_BYTES - this.#inFlight)
   }
 
-  /** False: all is taken, but write no more until `drained`. */
+  /** Queues all the bytes for sending. Returns false if the caller should write no more until `drained`. */
   write(bytes: Uint8Array, isError = false): boolean {
     for (let at = 0; at < bytes.length; at += GUEST_DATA_BYTES_MAX)
       this.#waiting.push({ bytes: bytes.subarray(at, at + GUEST_DATA_BYTES_MAX), isError })
@@ -50,7 +50,10 @@ export class GuestStream {
     this.#pump()
   }
 
-  /** Data of the other end is where it belongs. Reported in quarters of the window, not for each key. */
+  /**
+   * Acknowledges received data that has been consumed. Acknowledgements go out for each quarter of the window, not for
+   * each keystroke.
+   */
   used(bytes: number): void {
     this.#unreported += bytes
     if (this.#unreported < GUEST_WINDOW_BYTES / 4) return
@@ -103,7 +106,7 @@ export class GuestStream {
   }
 }
 
-/** Undefined for a kind that only a newer version knows. */
+/** Decodes a frame, or returns undefined for a kind that only a newer version knows. */
 function decode(frame: Uint8Array): GuestFrame | undefined {
   try {
     return guestFrame.decode(frame)

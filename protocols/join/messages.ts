@@ -11,10 +11,10 @@ export const PROTOCOL = '/godwit/join/1'
 
 /** A hello is read before its sender is authorised, so it is small. */
 const HELLO_BYTES_MAX = 8 * 1024
-/** Addresses of one peer; a host with more publishes the first ones. */
+/** The most addresses of one peer. A host with more addresses publishes the first ones. */
 export const ADDRESSES_MAX = 8
 export const SECRET_BYTES = 32
-/** Joins in a row whose answers were lost: 1 KB of a hello. */
+/** The most consecutive joins with lost answers that a hello lists. They take 1 KB. */
 export const UNANSWERED_MAX = 32
 
 /** A multiaddr. The libp2p adapter checks whether it can be dialled. */
@@ -27,27 +27,27 @@ const hello = record({
   /** The names of the peer and its site. */
   name,
   site: name,
-  /** The addresses at which others may dial it. */
+  /** The addresses at which other peers may dial the new peer. */
   addresses,
-  /** The newest version of these protocols that it supports. */
+  /** The newest version of these protocols that the new peer supports. */
   version: integer(1, 1_000),
-  /** The newest feature that it supports (features.ts); absent in the first release. */
+  /** The highest feature level that the new peer supports (features.ts). The first release does not send it. */
   level: optional(integer(1, 2 ** 16)),
   /**
-   * Refuse with SITE_NEW rather than create a site that the token does not name: an operator is there to be asked. The
-   * first release ignores it, and admits.
+   * Asks the issuer to refuse with SITE_NEW rather than create a site that the token does not name, because an operator
+   * is present to confirm. The first release ignores this field and admits the peer.
    */
   asksAboutSite: optional(boolean),
-  /** Ids of the tokens with which it has asked before, and got no answer. */
+  /** The ids of the tokens with which the new peer has asked before without getting an answer. */
   unanswered: optional(list(ulid, UNANSWERED_MAX)),
 })
 
 const welcome = record({
   meshId: ulid,
   siteId,
-  /** Whether it is the first peer of a new site, and creates that site's group. */
+  /** Whether the new peer is the first peer of a new site, and creates that site's group. */
   founder: boolean,
-  /** Peers to dial, with the issuer; as many as fit. The others are in the mesh's log. */
+  /** As many peers to dial as fit, including the issuer. The remaining peers are in the mesh's log. */
   peers: list(record({ id: peerId, name, site: name, addresses }), PEERS_MAX),
 })
 

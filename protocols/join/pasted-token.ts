@@ -5,14 +5,14 @@
 import { failed, type Outcome } from '../outcome.ts'
 import { decodeToken, PREFIX, type Token } from './token.ts'
 
-/** Never part of a token. `=` ends the lines of mails in quoted-printable. */
+/** Matches characters that are never part of a token. `=` ends the lines of mails in quoted-printable. */
 const BETWEEN = /[\s<>|()[\]{}"'`´“”„‘’‚«»‹›*=\u00ad\u200b-\u200f\u2060\ufeff]+/u
-/** Ends a sentence after the token. */
+/** Matches punctuation that ends a sentence after the token. */
 const PUNCTUATION = /(?<![.,;:!?])[.,;:!?]+$/
-/** Lines of one token, wrapped as narrowly as a phone does. */
+/** The most lines into which one token may be wrapped, enough for the narrow screen of a phone. */
 const PARTS_MAX = 128
 
-/** Fails with TOKEN_REFUSED if no token is in the text. The caller bounds its length. */
+/** Returns the first token in the text, or fails with TOKEN_REFUSED. The caller limits the text's length. */
 export function findToken(text: string): Outcome<Token> {
   const parts = text.split(BETWEEN)
   for (let first = 0; first < parts.length; first++) {
@@ -27,7 +27,7 @@ export function findToken(text: string): Outcome<Token> {
   return failed({ code: 'TOKEN_REFUSED', why: 'malformed' })
 }
 
-/** Also when a line ends inside the prefix. */
+/** Whether a token begins at part `first`, even if a line break splits the token's prefix. */
 function startsHere(parts: readonly string[], first: number): boolean {
   const start = parts.slice(first, first + PREFIX.length).join('')
   return parts[first] !== '' && start.startsWith(PREFIX)

@@ -11,10 +11,10 @@ import { address, ADDRESSES_MAX, SECRET_BYTES } from './messages.ts'
 import { DEPUTIES_MAX } from '../limits.ts'
 
 export const PREFIX = 'gw1.'
-/** Tells a token that was damaged in a mail from one that was never issued. */
+/** The checksum distinguishes a token that was damaged in a mail from a token that was never issued. */
 const CHECKSUM_BYTES = 4
 const RECORD_BYTES_MAX = 8 * 1024
-/** Base64 takes four characters for three bytes. */
+/** The longest token as text. Base64 takes four characters for three bytes. */
 const TEXT_LENGTH_MAX = PREFIX.length + Math.ceil(((RECORD_BYTES_MAX + CHECKSUM_BYTES) * 4) / 3)
 
 const shape = record({
@@ -24,13 +24,13 @@ const shape = record({
   issuer: peerId,
   /** Multiaddrs of the issuer's join listener. */
   addresses: list(address, ADDRESSES_MAX),
-  /** In ms since 1970, by the wall clock of the issuer, which checks it. */
+  /** The expiry in ms since 1970. The issuer checks it against its own wall clock. */
   expiresMs: integer(0, 2 ** 48),
-  /** The only site to which it admits; absent: any site. */
+  /** The only site to which the token admits a peer. Without it the token is valid for any site. */
   site: optional(name),
-  /** For a peer that has no operator to name it. */
+  /** The name for a new peer that joins without an operator to name it. */
   name: optional(name),
-  /** They admit too, if the issuer does not answer. */
+  /** Other peers that accept the token if the issuer does not answer. */
   deputies: optional(list(record({ issuer: peerId, addresses: list(address, ADDRESSES_MAX) }), DEPUTIES_MAX)),
 })
 
@@ -41,11 +41,11 @@ const token = codec('token', shape, RECORD_BYTES_MAX)
 const checksum = (packed: Uint8Array): Buffer =>
   Buffer.from(hash('sha256', packed, 'hex'), 'hex').subarray(0, CHECKSUM_BYTES)
 
-/** Replicated and stored instead of the secret. */
+/** Returns the hash that is replicated and stored instead of a token's secret. */
 export const hashSecret = (secret: Uint8Array): string => hash('sha256', secret, 'hex')
 
 export function encodeToken(content: { [K in keyof Token]: Token[K] | undefined }): string {
-  // The shape drops a site that is undefined.
+  // The cast is safe, because the shape drops optional fields that are undefined.
   const packed = token.encode(content as Token)
   return PREFIX + Buffer.concat([packed, checksum(packed)]).toString('base64url')
 }

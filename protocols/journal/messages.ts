@@ -1,6 +1,7 @@
 /**
- * A peer sends its journal to the peers that keep copies of it. The first question has no page: the answer says where the copy is. Each answer
- * to a page says where it is then. Nothing is sent while nothing happens.
+ * A peer sends its journal to the peers that keep copies of it. The first request carries no page, and its answer says
+ * how far the copy goes. The answer to each page gives the copy's new position. Nothing is sent while there are no new
+ * events.
  */
 import { codec } from '../codec.ts'
 import { JOURNAL_PAGE_BYTES_MAX } from '../limits.ts'
@@ -12,21 +13,24 @@ const COUNT_MAX = 2 ** 40
 
 const head = record({ boot: integer(0, COUNT_MAX), length: integer(0, COUNT_MAX) })
 const ask = record({
-  /** With the first question: how far the sender's newest journal goes. Behind its copy it is not the one that was copied. */
+  /**
+   * The end of the sender's newest journal, sent with the first request. A journal that ends before its copy is not the
+   * journal that was copied.
+   */
   head: optional(head),
   /** Entries with their proofs (storage/hypercore/pages.ts). */
   page: optional(bytes(JOURNAL_PAGE_BYTES_MAX)),
 })
 const position = record({
-  /** The newest start of the sender of which the copy has entries. */
+  /** The number of the sender's newest boot from which the copy has entries. */
   boot: integer(0, COUNT_MAX),
-  /** Entries of that start that the sender has confirmed. */
+  /** The number of entries of that boot that the sender has confirmed. */
   length: integer(0, COUNT_MAX),
-  /** The first of them that the copy lacks. */
+  /** The index of the first entry of that boot that the copy lacks. */
   next: integer(0, COUNT_MAX),
 })
 const answer = record({
-  /** Absent if there is no copy yet. */
+  /** How far the copy goes. It is absent if there is no copy yet. */
   position: optional(position),
 })
 

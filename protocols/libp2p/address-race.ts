@@ -9,19 +9,19 @@
 /** How long one address is tried alone before the next; the value that RFC 8305 (section 8) recommends. */
 export const NEXT_MS = 250
 /**
- * The same once the address has answered, during the handshake. On a slow link, or after a power cut, when all peers
- * dial each other, further handshakes would only delay this one.
+ * How long the next address waits once an address has answered and is in its handshake. On a slow link, or after a
+ * power cut, when all peers dial each other, further handshakes would only delay this one.
  */
 const NEXT_AFTER_ANSWER_MS = 2_000
 
 type Race<Address, Connection> = {
-  /** Aborts with `signal`. Calls `answered` when the address answers, if that can be observed. */
+  /** Dials one address until `signal` aborts. Calls `answered` when the address answers, if that can be observed. */
   readonly dial: (address: Address, signal: AbortSignal, answered: () => void) => Promise<Connection>
   /** Closes a connection that was established after another one was chosen. */
   readonly discard: (connection: Connection) => void
   /** Aborts all dials; an established connection stays. */
   readonly signal?: AbortSignal | undefined
-  /** 0 dials all at once. */
+  /** The delay before the next address is dialled. With 0 all addresses are dialled at once. */
   readonly nextMs?: number
 }
 

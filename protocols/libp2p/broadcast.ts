@@ -16,7 +16,10 @@ import type { PeerId } from '../ids.ts'
 import { FRAME_BYTES_MAX, GOSSIP_BYTES_MAX, PEERS_MAX } from '../limits.ts'
 import type { Gate } from './gate.ts'
 
-/** After three bad frames a peer gets no gossip; after twenty its messages are ignored. */
+/**
+ * The gossipsub score of each bad frame. After three bad frames a peer gets no gossip; after twenty its messages are
+ * ignored.
+ */
 const SCORE_OF_BAD_FRAME = -4
 const PRUNE_BACKOFF_MS = 10_000
 
@@ -36,12 +39,14 @@ export const gossip = (gate: Gate): ((components: GossipSubComponents) => Gossip
     allowPublishToZeroTopicPeers: true,
     ignoreDuplicatePublishError: true,
     doPX: false,
-    // Through a relay as well.
+    // Gossip also runs on relayed connections.
     runOnLimitedConnection: true,
-    // With n neighbours each message arrives n - 1 times. Three keep a mesh in one piece, and reach 30 peers in four hops.
+    // With n neighbours each message arrives n - 1 times. Three neighbours keep the gossip mesh connected, and reach 30
+    // peers in four hops.
     D: 4,
     Dlo: 3,
-    // A peer of a quiet mesh has few connections. If one of them refused it as a neighbour, it would ask again every few seconds.
+    // Neighbours are never pruned. A peer of a quiet mesh has few connections, and would ask again every few seconds if
+    // it were refused as a neighbour.
     Dhi: PEERS_MAX,
     Dscore: 2,
     Dout: 1,
@@ -50,7 +55,8 @@ export const gossip = (gate: Gate): ((components: GossipSubComponents) => Gossip
     Dlazy: 2,
     gossipFactor: 0,
     mcacheGossip: 1,
-    // A peer announces what it has so that its neighbours do not send it again: on links where that takes longer than a round trip.
+    // IDONTWANT tells neighbours not to send a message again. It helps only for messages that take longer to send than
+    // a round trip.
     idontwantMinDataSize: 8_192,
     heartbeatInterval: 700,
     pruneBackoff: PRUNE_BACKOFF_MS,
@@ -61,7 +67,7 @@ export const gossip = (gate: Gate): ((components: GossipSubComponents) => Gossip
     scoreParams: {
       appSpecificScore: (peer) => SCORE_OF_BAD_FRAME * gate.badFrames(peer),
       appSpecificWeight: 1,
-      // All peers of a site may share one address.
+      // Sharing an IP address is not penalized, because all peers of a site may have the same address.
       IPColocationFactorWeight: 0,
     },
   })
@@ -112,7 +118,8 @@ export class GossipBroadcast implements Broadcast {
     // A peer that has not applied the removal of the author yet may still forward its messages.
     if (!this.#gate.admits(from)) return 'ignore'
     const verdict = message.data.length > GOSSIP_BYTES_MAX ? 'reject' : handler(from, message.data)
-    // Every peer judges before it forwards, so a peer that forwards a rejected message is at fault as well.
+    // Every peer validates a message before forwarding it, so a peer that forwards a rejected message is at fault as
+    // well.
     if (verdict === 'reject') this.#blame(hop.toString(), `${topic}: rejected`)
     return verdict
   }

@@ -1,12 +1,13 @@
 /**
- * Paces bulk so that it fills no queue, in which Raft messages and requests would wait:
+ * Paces bulk data so that it fills no queue, in which Raft messages and requests would wait:
  *
  * - what this peer sends, by the queue of its access link (rate/delay-based-rate.ts);
  * - what it receives, by the queue of the same link in the other direction: each sender is told its share.
  *
  * While bulk flows, both peers report to each other the queue between them, what arrived, and what the other may send.
- * Not paced is bulk to a peer on the same LAN, to one that sends no reports, to one of many, and over several lanes
- * (lanes-channel.ts): there bulk/congestion-window.ts keeps queues short.
+ * These reports are called pulses. Data is not paced to a peer on the same LAN, to a peer that sends no reports, in a
+ * swarm of many peers, or over several lanes (lanes-channel.ts). In these cases bulk/congestion-window.ts keeps queues
+ * short.
  */
 import { failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -20,41 +21,41 @@ import type { Channel, Transport } from '../transport.ts'
 import { Pulses } from './pulses.ts'
 import { FLOW_PAUSE_MS, type Shaper } from './shaper.ts'
 
-/** At each update, whatever the number of peers: each pulse wakes both ends. */
+/** The most pulses that one update sends, whatever the number of peers, because each pulse wakes both ends. */
 const PULSES_PER_UPDATE = 2
 /**
- * For so long the round trip is measured at each update: a neighbour that just started answers late, and must not be
- * paced.
+ * For this long after a flow begins, the round trip is measured at each update. A peer on the LAN that has just started
+ * answers late, and must not be paced because of that.
  */
 const MEASURE_AGAIN_MS = 1_000
 const MEASURE_TIMEOUT_MS = 2_000
-/** A peer with a shorter round trip is on the same LAN: no queue there is worth a delay. */
+/** A peer with a shorter round trip counts as on the same LAN, where queues are too short to be worth pacing. */
 const LAN_RTT_MS = 3
-/** A peer without a report for so long has an older version, or does not pace its bulk. */
+/** A peer that sends no report for this long has an older version, or does not pace its bulk data. */
 const SILENT_MS = 2_000
 /**
- * Neighbours included, as they use the same link. A larger swarm would take up to a tenth longer when paced (decision
- * 18).
+ * The most peers with which bulk data is still paced. Peers on the LAN count too, as they use the same link. A larger
+ * swarm would take up to a tenth longer when paced (decision 18).
  */
 const PACED_PEERS_MAX = 4
-/** With more, the speed of a channel says nothing about its link. */
+/** With channels to more distant peers than this, the speed of one channel says nothing about its link. */
 const LANES_PEERS_MAX = 2
-/** What may be sent at once after a pause: no more than a short queue. */
+/** The largest burst after a pause, in ms of sending. It causes only a short queue. */
 const BURST_MS = 12
 
 type Options = {
   readonly transport: Pick<Transport, 'self' | 'request' | 'send' | 'serve' | 'blame'>
   readonly shaper: Shaper
-  /** The quickest round trip to a peer since it is connected. */
+  /** Returns the shortest round trip to a peer since it connected. */
   readonly minRttMs: (peer: PeerId) => number | undefined
   readonly openPulseSocket: (peer: PeerId) => Promise<Channel | undefined>
 }
 type Receiver = {
-  /** When bulk began to flow there. */
+  /** When bulk data began to flow to this receiver. */
   sinceMs: number
-  /** What the receiver allows. */
+  /** The token bucket for the rate that the receiver allows. */
   readonly share: Bucket
-  /** That, and the rate of all that this peer sends. */
+  /** The buckets that limit the flow: `share`, and the bucket for everything that this peer sends. */
   readonly buckets: readonly Bucket[]
 }
 
@@ -67,7 +68,7 @@ export class BulkPacer {
   #turn = 0
   #timer: NodeJS.Timeout | undefined
 
-  /** Answers other peers; bulk is paced after `start`. */
+  /** Starts answering other peers. Pacing begins only with `start`. */
   constructor(options: Options) {
     this.#options = options
     const { transport, shaper } = options
@@ -93,7 +94,7 @@ export class BulkPacer {
     })
   }
 
-  /** Measures a round trip. The base delay of the return path is known from it before bulk flows. */
+  /** Measures a round trip, which gives the base delay of the return path before bulk data flows. */
   measure(peer: PeerId, timeoutMs: number, done: Done<unknown>): void {
     const startedMs = performance.now()
     this.#options.transport.request(peer, DELAY, delayAsk.encode({}), timeoutMs, (outcome) => {
@@ -111,7 +112,7 @@ export class BulkPacer {
     })
   }
 
-  /** The peer is disconnected, and its channels are closed. */
+  /** Forgets a peer that has disconnected and whose channels are closed. */
   forget(peer: PeerId): void {
     this.#link.peers.delete(peer)
     this.#receivers.delete(peer)

@@ -34,18 +34,24 @@ import { NO_PACE, type Shaper, type SocketPace } from './shaper.ts'
 import { AHEAD_BYTES_MAX, channelOnSocket, Inlet } from './socket-channel.ts'
 import { type Ticket, Tickets } from './tickets.ts'
 
-/** The one cipher suite: its hash is that of external keys, and CPUs that run guests have instructions for AES. */
+/**
+ * Only one cipher suite is allowed. External pre-shared keys use its hash, SHA-256, and CPUs that run guests have
+ * instructions for AES.
+ */
 const SUITE = {
   minVersion: 'TLSv1.3',
   maxVersion: 'TLSv1.3',
   ciphers: 'TLS_AES_128_GCM_SHA256',
   highWaterMark: AHEAD_BYTES_MAX,
 } as const
-/** One record of TLS. */
+/** The size of the read buffer, which holds one TLS record. */
 const READ_BYTES = 16 * 1024
-/** Finds a dead link where libp2p's pings do not: while a socket outlives the last connection. */
+/**
+ * The TCP keep-alive delay. It detects a dead link while a socket outlives the last libp2p connection, whose pings
+ * would otherwise do that.
+ */
 const KEEP_ALIVE_MS = 10_000
-/** A peer that no socket reaches is not tried again for this long: the first time, and at most. */
+/** The first and the longest backoff for a peer to which no bulk socket could be opened. */
 const RETRY_MS_MIN = 10_000
 const RETRY_MS_MAX = 5 * 60_000
 
@@ -59,16 +65,19 @@ type Options = {
   admits(peer: PeerId): boolean
   blame(peer: PeerId, why: string): void
   roundTrip(peer: PeerId): Promise<RoundTrip | undefined>
-  /** Undefined: the queue to it needs no limit. */
+  /**
+   * Returns the link to a peer for the congestion window, or undefined if the data in flight to that peer needs no
+   * limit.
+   */
   link(peer: PeerId): Link | undefined
   /** Asks the peer to open one more lane. */
   invite(peer: PeerId, invitation: BulkInvitation): void
-  /** A channel that another peer opened. */
+  /** Called with each channel that another peer opens. */
   opened(peer: PeerId, protocol: string, channel: Channel): void
 }
 
 export class BulkSockets {
-  /** Gets each socket after its handshake. */
+  /** Called with each socket after its handshake. */
   onSocket: (peer: PeerId, socket: Socket) => void = () => {}
   readonly #log: (line: string) => void
   readonly #servers: Server[] = []
@@ -86,7 +95,10 @@ export class BulkSockets {
   readonly #failures = new Map<PeerId, { count: number; untilMs: number }>()
   #options: Options | undefined
 
-  /** `listen`: multiaddrs; without any there are no sockets, neither in nor out. @throws what `listen` throws. */
+  /**
+   * Listens on the given multiaddrs. With an empty list, bulk sockets are neither accepted nor dialled.
+   * @throws The error of a server that cannot listen.
+   */
   static async open(listen: readonly string[], log: (line: string) => void): Promise<BulkSockets> {
     const sockets = new BulkSockets(log)
     try {
@@ -108,19 +120,22 @@ export class BulkSockets {
 
   async close(): Promise<void> {
     for (const peer of this.#sockets.keys()) this.drop(peer)
-    // A server waits for all of its connections, also for one whose handshake would end only now.
+    // Pending handshakes are aborted, because a closing server waits for all of its connections.
     for (const socket of this.#handshakes.values()) socket.destroy()
     await Promise.all(
       this.#servers.splice(0).map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
     )
   }
 
-  /** Whether there are bulk sockets. A peer that does not accept them does not dial them either. */
+  /** Whether this peer uses bulk sockets. A peer that does not accept them does not dial them either. */
   get isEnabled(): boolean {
     return this.#servers.length > 0
   }
 
-  /** A ticket with which a peer opens one channel. Undefined when it has too many tickets, or too many sockets. */
+  /**
+   * Issues a ticket with which a peer opens one channel. Returns undefined if that peer has too many tickets or
+   * sockets.
+   */
   issue(peer: PeerId, protocol: string, load: Load = 'bulk'): BulkAnswer | undefined {
     const channelOn = (socket: TLSSocket, identity: string): Channel => {
       if (load === 'lanes') return this.#lanesChannel(peer, socket, identity)
@@ -142,7 +157,7 @@ export class BulkSockets {
     return { ports, identity: ticket.identity, key: ticket.key }
   }
 
-  /** A channel that asks its peer to open more lanes when they would make it faster. */
+  /** Creates a channel that asks its peer to open more lanes when they would make it faster. */
   #lanesChannel(peer: PeerId, socket: TLSSocket, identity: string): Channel {
     const options = this.#options as Options
     const invite = (): void => {
@@ -163,7 +178,10 @@ export class BulkSockets {
     return channel
   }
 
-  /** False for a while after a peer could not be reached, or issued no ticket. */
+  /**
+   * Whether to try a bulk socket to a peer. It is false during the backoff after the peer could not be reached, or
+   * issued no ticket.
+   */
   mayTry(peer: PeerId): boolean {
     return this.isEnabled && performance.now() >= (this.#failures.get(peer)?.untilMs ?? 0)
   }
@@ -208,8 +226,8 @@ export class BulkSockets {
   }
 
   /**
-   * Undefined when no port can be reached. A key is valid for one handshake, so of two ports that answer one accepts
-   * it.
+   * Dials the ports of a ticket, and returns undefined if none can be reached. A key is valid for one handshake, so
+   * only one port accepts it even if two answer.
    */
   async #dial(
     peer: PeerId,
@@ -219,7 +237,7 @@ export class BulkSockets {
     const dialled = await firstOf(ports, {
       dial: async (port, signal, answered) => {
         const inlet = new Inlet()
-        // node:tls passes this on to its socket, which its types do not declare.
+        // node:tls passes `onread` on to its socket, although its types do not declare that option.
         const reading: Pick<SocketConstructorOpts, 'onread'> = {
           onread: {
             buffer: Buffer.allocUnsafeSlow(READ_BYTES),
@@ -231,7 +249,7 @@ export class BulkSockets {
           host,
           port,
           pskCallback: () => ({ identity, psk: key }),
-          // The key proves the identity.
+          // The pre-shared key proves the server's identity, so there is no certificate to check.
           checkServerIdentity: () => undefined,
         }
         const socket = connect({ ...options, ...reading })
@@ -258,7 +276,7 @@ export class BulkSockets {
       await this.#serve(host, Number(port))
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
-      // Tickets name the port.
+      // Any port will do, because tickets tell the other peer the port.
       this.#log(`bulk: port ${port} is in use, using a free one`)
       await this.#serve(host, 0)
     }
@@ -288,7 +306,7 @@ export class BulkSockets {
     })
   }
 
-  /** Bounds the handshakes in progress, in all and by remote address, as anybody can start one. */
+  /** Bounds the handshakes in progress, in total and for each remote address, as anybody can start one. */
   #limit(socket: Socket): void {
     const own = [...this.#handshakes.values()].filter(
       (each) => each.remoteAddress === socket.remoteAddress,
@@ -303,7 +321,7 @@ export class BulkSockets {
   #accept(socket: TLSSocket): void {
     this.#handshakes.delete(endOf(socket))
     const ticket = this.#ticketOf.get(socket)
-    // A resumed session of an earlier handshake has no ticket.
+    // A socket that resumes an earlier TLS session has none of this peer's tickets, and is refused.
     if (ticket === undefined || this.#options?.admits(ticket.peer) !== true) return void socket.destroy()
     this.#keep(ticket.peer, socket)
     ticket.opened(socket, ticket)
@@ -333,12 +351,12 @@ export class BulkSockets {
     return channelOnSocket(socket, { peer, pace, blame }, inlet, aheadBytesMax)
   }
 
-  /** A lane takes one frame at a time. */
+  /** Wraps a socket as a lane, which buffers only one frame at a time. */
   #lane(peer: PeerId, socket: TLSSocket, inlet?: Inlet): Channel {
     return this.#channel(peer, socket, inlet, 1)
   }
 
-  /** For pulses: one frame at a time, and without caps. */
+  /** Wraps a socket as a channel for pulses, which buffers one frame at a time and ignores bandwidth caps. */
   #unpaced(peer: PeerId, socket: TLSSocket, inlet?: Inlet): Channel {
     return this.#channel(peer, socket, inlet, 1, NO_PACE)
   }

@@ -17,14 +17,14 @@ import { fromBER, OctetString, Sequence } from 'asn1js'
 export type Certificate = { readonly cert: string; readonly key: string }
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
-/** Where libp2p's TLS specification keeps the peer's public key and its signature. */
+/** The OID of the extension in which libp2p's TLS specification keeps the peer's public key and its signature. */
 const PEER_KEY_EXTENSION = '1.3.6.1.4.1.53594.1.1'
 const SIGNED_PREFIX = Buffer.from('libp2p-tls-handshake:')
 const NOT_BEFORE = new Date('1970-01-01T00:00:00Z')
-/** RFC 5280, 4.1.2.5: no expiration. */
+/** This date means that the certificate does not expire (RFC 5280, 4.1.2.5). */
 const NOT_AFTER = new Date('9999-12-31T23:59:59Z')
 
-/** libp2p's certificate for this key, signed again with dates that suit every clock. */
+/** Returns libp2p's certificate for this key, signed again with dates that suit every clock. */
 export async function issueCertificate(privateKey: PrivateKey): Promise<Certificate> {
   const { cert, key } = await generateCertificate(privateKey)
   const { extensions, publicKey, serialNumber } = new X509Certificate(cert)
@@ -47,7 +47,10 @@ export async function issueCertificate(privateKey: PrivateKey): Promise<Certific
   return { cert: certificate.toString('pem'), key }
 }
 
-/** The id of the peer that a certificate proves. @throws Error when it proves none. */
+/**
+ * Returns the id of the peer that a certificate proves.
+ * @throws Error when the certificate proves no peer.
+ */
 export async function verifyCertificate(raw: Uint8Array | undefined): Promise<PeerId> {
   if (raw === undefined) throw new Error('the peer sent no certificate')
   const certificate = new NativeCertificate(raw)
@@ -64,7 +67,7 @@ export async function verifyCertificate(raw: Uint8Array | undefined): Promise<Pe
   return peerIdFromPublicKey(publicKey)
 }
 
-/** Reads SignedKey of the specification: a sequence of two octet strings. */
+/** Reads SignedKey of libp2p's TLS specification: a sequence of two octet strings. */
 function octetsOf(value: ArrayBuffer): [Uint8Array, Uint8Array] {
   const { result } = fromBER(value)
   const parts = result instanceof Sequence ? result.valueBlock.value : []

@@ -1,7 +1,7 @@
 /**
  * A channel on one libp2p stream. Nothing is read before there is a frame handler, so what the other side sends waits
- * in the stream's window, and beyond that at the sender, whose `send` returns false. Over a relay it has a cap of its
- * own: the link is another peer's, and carries that peer's Raft messages as well.
+ * in the stream's window, and beyond that at the sender, whose `send` returns false. Over a relay the channel has its
+ * own bandwidth cap, because the link belongs to another peer and carries that peer's Raft messages as well.
  */
 import type { Stream } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
@@ -16,11 +16,14 @@ import { countAs } from './meter.ts'
 import type { Pace } from './shaper.ts'
 import { limitWindow } from './receive-window.ts'
 
-/** Buffered beyond what the window takes, so that the stream does not run dry between a window update and `onDrain`. */
+/**
+ * The most bytes that are buffered beyond the stream's window, so that the stream does not run dry between a window
+ * update and `onDrain`.
+ */
 const AHEAD_BYTES_MAX = 1024 * 1024
 /** How long the last frames may take to be sent after `close`. */
 const CLOSE_MS = 30_000
-/** Over a relay: what may be sent at once after a pause. */
+/** The largest burst over a relay after a pause, in ms of sending. */
 const RELAY_BURST_MS = 100
 
 type Options = {
@@ -41,12 +44,12 @@ export class StreamChannel implements Channel {
   readonly #closeHandlers: (() => void)[] = []
   #closed = false
   #full = false
-  /** The muxer takes no more for now. */
+  /** Whether the muxer accepts no more data at the moment. */
   #blocked = false
-  /** Waits until a cap allows more. */
+  /** Whether the channel waits until a bandwidth cap allows more data. */
   #paced = false
   readonly #waiting: Uint8Array[] = []
-  /** How much of the first buffer is written. */
+  /** The number of bytes of the first waiting buffer that are already written. */
   #at = 0
   #waitingBytes = 0
   #sent = 0
@@ -65,9 +68,9 @@ export class StreamChannel implements Channel {
     if (relayed) pace.limitWriting(bucket(CIRCUIT_BULK_BYTES_PER_S / 1_000, RELAY_BURST_MS))
     this.#releaseWindow = limitWindow(stream, pace)
     pause(stream)
-    // libp2p continues to write in a microtask after 'drain'; how much is left is known after that.
+    // libp2p continues to write in a microtask after 'drain', so the buffer is checked only after that.
     stream.addEventListener('drain', () => setImmediate(() => this.#unblock()))
-    // In a microtask: the frame reader first reports a frame that was cut short.
+    // The channel closes in a microtask, so that the frame reader can first report a truncated frame.
     stream.addEventListener('end', () => queueMicrotask(() => this.close()), { once: true })
     stream.addEventListener('close', () => isUnread(stream) || this.close(), { once: true })
     if (stream.status !== 'open') setImmediate(() => this.close())
@@ -77,8 +80,8 @@ export class StreamChannel implements Channel {
     if (this.#closed) return false
     const payloadBytes = payload?.length ?? 0
     this.#sent += wireBytes(head.length + payloadBytes)
-    // One frame as two messages of the stream: without a copy of the payload there is less garbage, which is the main
-    // cost of bulk.
+    // Head and payload are written separately, to avoid a copy of the payload. Garbage collection is the main cost of
+    // bulk data.
     this.#put(packFrame(head, undefined, payloadBytes))
     if (payload !== undefined && payload.length > 0) this.#put(payload)
     this.#pump()
@@ -110,7 +113,7 @@ export class StreamChannel implements Channel {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    // In a microtask, so that a handler that is added in the same turn as `close` is called, too.
+    // The handlers run in a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => this.#closeHandlers.splice(0).forEach((handler) => handler()))
     if (this.#waiting.length === 0) this.#finish()
   }
@@ -190,7 +193,7 @@ export class StreamChannel implements Channel {
   }
 }
 
-/** Frames that arrived before the stream closed were not read yet: 'end' follows once they are. */
+/** Whether frames that arrived before the stream closed are still unread. 'end' follows once they are read. */
 const isUnread = (stream: Stream): boolean => stream.readStatus === 'paused' && stream.readBufferLength > 0
 
 /** Sends what is buffered, then closes both halves; aborts the stream if the other side does not read it in time. */

@@ -1,8 +1,8 @@
 /**
  * Connections to admitted peers: which one a stream uses, when to dial, and which peers stay connected.
  *
- * - There are two to each peer: the control connection for small messages, and one for bulk, so that a heartbeat never
- *   waits behind a disk in the same TCP queue.
+ * - There are two connections to each peer: the control connection for small messages, and one for bulk, so that a
+ *   heartbeat never waits behind disk data in the same TCP queue.
  * - Failed dials back off exponentially: an unreachable peer costs one dial in DIAL_BACKOFF_MS_MAX, however many
  *   messages are sent to it.
  * - One dial tries all addresses of a peer, the last good one first.
@@ -32,7 +32,7 @@ const DIAL_BACKOFF_MS_MAX = 15_000
 const URGENT_BACKOFF_MS = 1_000
 /** After a connection that lasted this long, the next dial starts without back-off. */
 const GOOD_CONNECTION_MS = 10_000
-/** How often it is checked that the kept peers are connected. */
+/** The interval of the check that this peer is connected to the peers in kept-peers.ts. */
 const KEEP_MS = 500
 /** Of two peers, the one with the higher id dials this much later, or both would dial at once. */
 const YIELD_MS = 1_500
@@ -41,12 +41,15 @@ const LOOKUP_MS = 2_000
 const BULK_IDLE_MS = 60_000
 /** The timeout of a direct dial while there is a relay: two round trips of the slowest link, and a lost SYN. */
 const DIRECT_MS = 1_500
-/** While there is a relay, a failed direct dial is not repeated for this long: the first time, and at most. */
+/** The first and the longest backoff after a failed direct dial to a peer that has a relay. */
 const DIRECT_RETRY_MS_MIN = 10_000
 const DIRECT_RETRY_MS_MAX = 5 * 60_000
 /** How long a relayed connection stays open for its streams once there is a direct one. */
 const RELAYED_LINGER_MS = 2_000
-/** The relay and the peer each take a round trip before a circuit is established. */
+/**
+ * The delay before the next relay is tried. The relay and the peer each take a round trip before a circuit is
+ * established.
+ */
 const NEXT_RELAY_MS = 1_000
 
 type Dial = {
@@ -60,9 +63,9 @@ type Dial = {
   goodAddress: string | undefined
   /** A direct dial in progress. */
   direct: Promise<Connection> | undefined
-  /** When this peer dials to keep the other one connected; the peer with the lower id does so first. */
+  /** The time from which this peer dials to keep the connection up. The peer with the lower id dials first. */
   keepFromMs: number | undefined
-  /** Direct dials that failed in a row while there was a relay. */
+  /** The number of consecutive direct dials that failed while the peer had a relay. */
   directFailures: number
   directNotBeforeMs: number
 }
@@ -86,7 +89,7 @@ export class Connections {
   readonly #bulk = new WeakSet<Connection>()
   readonly #bulkDials = new Map<PeerId, Promise<Connection>>()
   readonly #bulkIdleSinceMs = new WeakMap<Connection, number>()
-  /** Made by dialling an address that a peer listens on, and not by both ends at once through their NATs. */
+  /** The connections that were made by dialling a peer's listening address, and not by hole punching. */
   readonly #dialled = new WeakSet<Connection>()
   readonly #kept: KeptPeers
   readonly #lookups = new LookupTurns()
@@ -109,12 +112,15 @@ export class Connections {
     this.#keeper.cancel()
   }
 
-  /** The connection for everything but bulk: the oldest direct one, else one through a relay. */
+  /**
+   * Returns the control connection, which carries everything but bulk data. It is the oldest direct connection, or else
+   * a relayed one.
+   */
   control(peer: PeerId): Connection | undefined {
     return this.#open(peer).find((connection) => !this.#bulk.has(connection))
   }
 
-  /** Open connections, the oldest direct one first. */
+  /** Returns the open connections to a peer, the oldest direct one first. */
   to(peer: PeerId): readonly Connection[] {
     return this.#open(peer)
   }
@@ -148,7 +154,7 @@ export class Connections {
       this.#bulk.add(connection)
   }
 
-  /** The control connection, dialled if there is none. `urgent` shortens the back-off. */
+  /** Returns the control connection, and dials if there is none. `urgent` shortens the back-off. */
   async connect(peer: PeerId, urgent: boolean): Promise<Connection> {
     const connected = this.control(peer)
     if (connected !== undefined) return connected
@@ -164,7 +170,7 @@ export class Connections {
     return dial.current
   }
 
-  /** The bulk connection; the control connection if the peer cannot be dialled. */
+  /** Returns the bulk connection, or the control connection if a second one cannot be dialled. */
   async bulk(peer: PeerId): Promise<Connection> {
     const control = await this.connect(peer, true)
     const open = this.#open(peer).find((connection) => this.#bulk.has(connection))
@@ -189,12 +195,15 @@ export class Connections {
     return (this.#dials.get(peer)?.failures ?? 0) > 0
   }
 
-  /** Whether a stream of such a protocol is open with a peer. */
+  /** Whether a stream whose protocol matches `fits` is open with a peer. */
   carries(peer: PeerId, fits: (protocol: string) => boolean): boolean {
     return this.#open(peer).some(({ streams }) => streams.some(({ protocol }) => fits(protocol)))
   }
 
-  /** There are new addresses, or the peer was seen: shortens the back-off. `direct`: that of direct dials, too. */
+  /**
+   * Shortens the back-off for a peer that has new addresses or was seen. With `direct` it also ends the back-off of
+   * direct dials.
+   */
   hint(peer: PeerId, direct = true): void {
     const dial = this.#dials.get(peer)
     if (dial === undefined) return
@@ -252,7 +261,7 @@ export class Connections {
   async #dial(peer: PeerId, dial: Dial, startedMs: number, urgent: boolean): Promise<Connection> {
     try {
       const connection = await this.#dialEither(peer, dial, startedMs, urgent)
-      // A peer that closes the connection at once refuses this one: the back-off is that of a failed dial.
+      // A peer that closes the connection at once is refusing this peer, so that counts as a failed dial.
       connection.addEventListener('close', () => isBrief(connection) && this.#failed(dial), { once: true })
       return connection
     } catch {
@@ -271,7 +280,10 @@ export class Connections {
     dial.notBeforeMs = dial.failedMs + pauseMs * (0.75 + Math.random() / 2)
   }
 
-  /** Whichever end has dialled it: earlier failures say nothing about the next dial once a connection has lasted. */
+  /**
+   * Resets the back-off when a long-lived connection ends, whichever end dialled it. Failures from before that
+   * connection say nothing about the next dial.
+   */
   #ended(connection: Connection): void {
     const dial = this.#dials.get(connection.remotePeer.toString())
     if (dial === undefined || isBrief(connection)) return
@@ -282,7 +294,7 @@ export class Connections {
   }
 
   async #dialEither(peer: PeerId, dial: Dial, startedMs: number, urgent: boolean): Promise<Connection> {
-    // In a quiet mesh a lookup dials twenty peers, which only a request is worth.
+    // In a quiet mesh a DHT lookup dials twenty peers, which is worthwhile only for an urgent request.
     const isWorthLookup = urgent || this.#gate.neighbours.standing === undefined
     const mayHaveMoved =
       isWorthLookup && dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)
@@ -309,7 +321,7 @@ export class Connections {
     }
   }
 
-  /** One at a time for each peer: two dials would leave a spare connection. */
+  /** Dials a peer directly. A dial in progress is awaited first, because two dials would leave a spare connection. */
   async #dialDirect(peer: PeerId, addresses: Multiaddr[], timeoutMs: number): Promise<Connection> {
     const dial = this.#dialOf(peer)
     // The other dial may use other addresses, so only its success counts for both.
@@ -351,7 +363,8 @@ export class Connections {
           ? await this.#dialDirect(peer, direct, DIAL_MS_MAX)
           : await this.#upgrade(peer, direct)
       if (connection === undefined || !connection.direct) return control
-      // Dials share their result, and the control connection may have closed: then this one is the control connection.
+      // The new connection may be the control connection, because dials share their result and the old one may have
+      // closed.
       if (connection !== this.control(peer) || this.#direct(peer).length > 1) this.#bulk.add(connection)
       return connection
     } catch {

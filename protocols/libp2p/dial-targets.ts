@@ -1,16 +1,22 @@
-/** Which addresses of a peer one dial tries, and in which order. */
+/** Chooses which addresses of a peer one dial tries, and in which order. */
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { PeerId } from '../ids.ts'
 import { isRelayed } from './relay.ts'
 
-/** As many as a peer may publish (node/cluster/peers/self-report.ts). The last begins after 4 s of DIAL_MS_MAX. */
+/**
+ * The most direct addresses in one dial, as many as a peer may publish (node/cluster/peers/self-report.ts). The last
+ * address is tried 4 s into DIAL_MS_MAX.
+ */
 const DIRECT_DIALS_MAX = 16
-/** A peer has two relays, and may have changed them recently. */
+/** The most relayed addresses in one dial. A peer has two relays, and may have changed them recently. */
 const RELAYED_DIALS_MAX = 4
 
 export type DialTargets = { readonly direct: Multiaddr[]; readonly relayed: Multiaddr[] }
 
-/** `addresses`: the most reliable first; `goodAddress`: where the peer answered last, which goes before all others. */
+/**
+ * Returns the addresses to dial. `addresses` lists the most reliable first, but `goodAddress`, where the peer answered
+ * last, goes before all others.
+ */
 export function dialTargets(
   { peer, self }: { readonly peer: PeerId; readonly self: PeerId },
   addresses: readonly string[],
@@ -20,7 +26,7 @@ export function dialTargets(
     (a, b) => Number(b === goodAddress) - Number(a === goodAddress),
   )
   const direct = all.filter((each) => !isRelayed(each))
-  // Without circuits through this peer, which cannot dial itself.
+  // Circuits through this peer are left out, because it cannot dial itself.
   const relayed = all.filter((each) => isRelayed(each) && !each.includes(self))
   return {
     direct: direct.slice(0, DIRECT_DIALS_MAX).flatMap(parsed),
@@ -31,7 +37,7 @@ export function dialTargets(
 const withPeer = (address: string, peer: PeerId): string =>
   address.includes('/p2p/') ? address : `${address}/p2p/${peer}`
 
-/** Empty for a malformed address. */
+/** Parses an address into a list with one multiaddr, or an empty list if the address is malformed. */
 function parsed(address: string): Multiaddr[] {
   try {
     return [multiaddr(address)]

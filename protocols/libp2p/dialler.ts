@@ -7,7 +7,7 @@ import type { Multiaddr } from '@multiformats/multiaddr'
 import { firstOf } from './address-race.ts'
 
 export type Dialler = {
-  /** Resolves to the first connection; `nextMs`: how long one address is tried alone before the next. */
+  /** Resolves to the first connection that succeeds. `nextMs` is how long one address is tried alone before the next. */
   dial(
     addresses: readonly Multiaddr[],
     options: { signal: AbortSignal; nextMs?: number },
@@ -26,7 +26,7 @@ type Components = {
   }
 }
 
-/** A libp2p service, as only services get access to the transports. */
+/** Creates the dialler as a libp2p service, because only services get access to the transports. */
 export const dialler = ({ transportManager }: Components): Dialler => ({
   dial: (addresses, options) =>
     firstOf(addresses, {

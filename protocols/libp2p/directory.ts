@@ -12,14 +12,20 @@ import { override } from './overrides.ts'
 
 /** How often keys are provided again: peers keep the records in memory, and lose them when they restart. */
 const REPROVIDE_MS = 10 * 60_000
-/** The same in a quiet mesh, where it dials twenty peers for each key. One of them is enough to find the key, and so is its provider. */
+/**
+ * How often keys are provided again in a quiet mesh, where that dials twenty peers for each key. Any one of those
+ * peers, or the provider itself, is enough to find the key.
+ */
 const REPROVIDE_QUIET_MS = 7 * 86_400_000
 /** A provider record is dropped when it was not renewed three times in a row. */
 const VALID_MS = 3 * REPROVIDE_QUIET_MS
 /** Keys are provided again soon after a peer connected, as it may be the one that others ask. */
 const PROVIDE_AFTER_CONNECT_MS = 2_000
 const PROVIDE_MS_MAX = 20_000
-/** Keys that are provided at once, and in all: a peer with more images is found for the first ones only. */
+/**
+ * The most keys that are being announced at once, and the most keys in total. A peer with more images is found only for
+ * the first KEYS_MAX.
+ */
 const PROVIDING_MAX = 4
 const KEYS_MAX = 4_096
 const SHA2_256 = [0x12, 32]
@@ -33,15 +39,16 @@ const makeKad = kadDHT({
   allowQueryWithZeroPeers: true,
   initialQuerySelfInterval: 1_000,
   querySelfInterval: REPROVIDE_QUIET_MS,
-  // Several paths guard against peers that lie, which admitted ones do not. One path ends sooner, and dials fewer strangers.
+  // Disjoint paths guard against lying peers, and admitted peers do not lie. A single path ends sooner, and dials fewer
+  // unconnected peers.
   disjointPaths: 1,
-  // Questions in flight for one lookup: so many that none has to wait until a far peer has answered.
+  // One lookup has this many queries in flight, so that no query has to wait until a distant peer has answered.
   alpha: 40,
   // This peer's records are renewed below (REPROVIDE_MS); this only drops records of others that expired.
   reprovide: { validity: VALID_MS, interval: REPROVIDE_MS, threshold: 0 },
 })
 
-/** `gate`: peers of metered sites are asked nothing, and hold no records. */
+/** Creates the DHT service. With a `gate`, the peers of other sites that are metered get no queries and hold no records. */
 export function kademlia(components: Parameters<typeof makeKad>[0], gate?: Gate): KadDHT {
   const isSpared = (peer: PeerId): boolean =>
     gate !== undefined && gate.neighbours.metered.has(peer) && !gate.neighbours.near.has(peer)
@@ -58,9 +65,10 @@ export function kademlia(components: Parameters<typeof makeKad>[0], gate?: Gate)
 }
 
 /**
- * kad-dht looks up random keys every five minutes to fill its table. That dials strangers, and the connections stay: in a large mesh they
- * would grow to the limit of connections. The table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id.
- * The bundle lacks those keys (node/packaging/bundler.ts).
+ * Disables the refresh of the routing table. kad-dht looks up random keys every five minutes to fill its table. That
+ * dials unconnected peers, and the connections stay: in a large mesh they would grow to the limit of connections. The
+ * table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id. The bundle lacks the keys
+ * for the refresh (node/packaging/bundler.ts).
  */
 function withoutRefresh(kad: KadDHT): void {
   const { routingTableRefresh } = kad as unknown as { routingTableRefresh: { refreshTable?: () => void } }
@@ -88,7 +96,7 @@ export const providersOf = (kad: KadDHT): Providers => (kad as unknown as { prov
 
 type Key = Parameters<KadDHT['provide']>[0]
 
-/** kad-dht only reads the multihash of a CID. */
+/** Converts a key into a stand-in for a CID. kad-dht reads only the multihash of a CID. */
 export const keyOf = (key: string): Key =>
   ({
     multihash: { bytes: Buffer.concat([Buffer.from(SHA2_256), hash('sha256', key, 'buffer')]) },
@@ -133,7 +141,7 @@ export class KadDirectory implements Directory {
   }
 
   provide(key: string): void {
-    // It is provided again by timer, and when peers connect.
+    // A known key needs no announcement here, because it is provided again by the timer and when peers connect.
     if (this.#provided.has(key) || this.#provided.size >= KEYS_MAX) return
     this.#provided.add(key)
     this.#due.add(key)
@@ -179,7 +187,7 @@ export class KadDirectory implements Directory {
       for await (const event of this.#kad.findPeer(peerIdFromString(peer), { signal, useCache: false }))
         if (event.name === 'FINAL_PEER') for (const each of event.peer.multiaddrs) found.add(each.toString())
     } catch {
-      // No peer knows it, or the timeout has passed: the addresses found so far are the answer.
+      // No peer knows the wanted peer, or the timeout has passed: the addresses found so far are the answer.
     }
     return [...found]
   }
@@ -211,7 +219,7 @@ export class KadDirectory implements Directory {
       const events = this.#kad.provide(keyOf(key), { signal })
       for await (const _ of events) if (signal.aborted) break
     } catch {
-      // It is provided again by timer.
+      // The failure is ignored, because the timer provides the key again.
     }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * TLS with few records. Each write of the muxer becomes a record, a system call and a turn of the event loop at both
- * ends, and a small message takes three of them: header, payload and the window update in return. So:
+ * Joins small writes so that TLS sends few records. Each write of the muxer becomes a record, a system call and a turn
+ * of the event loop at both ends, and a small message takes three of them: header, payload and the window update in
+ * return. So:
  *
  *   header and payload   are sent in one record, if they fit
  *   window updates       are added up for each stream, and wait until they grant OWED_BYTES_MIN together. Then they
@@ -12,13 +13,22 @@ import { type Components, tls } from './tls.ts'
 
 type Data = Parameters<MessageStream['send']>[0]
 
-/** The size of a TLS record. For more, a copy costs more than another record. */
+/**
+ * The largest write that is copied into one buffer, which is the size of a TLS record. For larger writes the copy costs
+ * more than another record.
+ */
 const JOINED_BYTES_MAX = 16 * 1024
-/** A quarter of a stream's smallest window. */
+/** The most window credit that is held back, a quarter of a stream's smallest window. */
 const HELD_BYTES_MAX = 64 * 1024
-/** Less than this is held back without a time limit: the sender has enough window left, and each update would cost a packet. */
+/**
+ * Window credit below this size is held back without a time limit: the sender has enough window left, and each update
+ * would cost a packet.
+ */
 const OWED_BYTES_MIN = 16 * 1024
-/** Less than a round trip between sites: a sender whose window is nearly used up waits no longer than that. */
+/**
+ * How long window updates wait for other data. It is less than a round trip between sites, so a sender with a nearly
+ * exhausted window is barely delayed.
+ */
 const HELD_MS = 5
 
 export const tlsWithFewRecords =
@@ -35,7 +45,7 @@ export const tlsWithFewRecords =
 function joinWrites<T>(secured: SecuredConnection<T>): SecuredConnection<T> {
   const { connection } = secured
   const send = connection.send.bind(connection)
-  /** Granted bytes by stream. */
+  /** The window credit that is held back, in bytes by stream id. */
   const held = new Map<number, number>()
   let heldBytes = 0
   const release = (): Uint8Array[] => {
@@ -69,10 +79,10 @@ function joinWrites<T>(secured: SecuredConnection<T>): SecuredConnection<T> {
 }
 
 const YAMUX_HEADER_BYTES = 12
-/** Version 0, type 1, no flags: it neither opens nor closes a stream. */
+/** The first bytes of a yamux window update that neither opens nor closes a stream: version 0, type 1, no flags. */
 const WINDOW_UPDATE = [0, 1, 0, 0]
 
-/** What a window update grants; undefined for everything else. */
+/** Parses a yamux window update. Returns undefined for any other data. */
 function grantOf(data: Data): { readonly stream: number; readonly bytes: number } | undefined {
   if (data.byteLength !== YAMUX_HEADER_BYTES || !(data instanceof Uint8Array)) return undefined
   if (WINDOW_UPDATE.some((byte, at) => data[at] !== byte)) return undefined

@@ -6,12 +6,15 @@ import { lend } from '../buffers.ts'
 import { FRAME_BYTES_MAX } from '../limits.ts'
 
 export const LENGTH_BYTES = 4
-/** The id and status that requests put in front of a frame. */
+/** The most bytes for the id and status that requests put in front of a frame. */
 const ENVELOPE_BYTES_MAX = 16
-/** yamux adds this to each piece that it sends. */
+/** The size of the header that yamux adds to each piece that it sends. */
 const MUXER_HEADER_BYTES = 12
 
-/** One buffer with head and frame; `restBytes` more of the frame are written separately. */
+/**
+ * Returns one buffer with the length, `head` and `frame`. The length includes `restBytes`, which the caller writes
+ * separately.
+ */
 export function packFrame(frame: Uint8Array, head: Uint8Array = EMPTY, restBytes = 0): Uint8Array {
   const packed = Buffer.allocUnsafe(LENGTH_BYTES + head.length + frame.length)
   packed.writeUInt32BE(head.length + frame.length + restBytes, 0)
@@ -22,7 +25,7 @@ export function packFrame(frame: Uint8Array, head: Uint8Array = EMPTY, restBytes
 
 const EMPTY = new Uint8Array(0)
 
-/** The size of a frame on the wire, without encryption and TCP. */
+/** Returns the size of a frame on the wire, without encryption and TCP. */
 export const wireBytes = (frameBytes: number): number => LENGTH_BYTES + MUXER_HEADER_BYTES + frameBytes
 
 export class FrameReader {
@@ -41,12 +44,12 @@ export class FrameReader {
     return this.#lengthHave > 0
   }
 
-  /** How much of an incomplete frame has arrived, with its length. */
+  /** The bytes of an incomplete frame that have arrived, including its length prefix. */
   get partialBytes(): number {
     return this.#lengthHave + (this.#frame === undefined ? 0 : this.#frameHave)
   }
 
-  /** False when a frame is longer than allowed; the stream is then of no more use. */
+  /** Reads received bytes. Returns false if a frame is longer than allowed, after which the stream is unusable. */
   push(chunk: Uint8Array): boolean {
     let at = 0
     while (at < chunk.length) {
@@ -58,7 +61,7 @@ export class FrameReader {
         if (this.#lengthHave < LENGTH_BYTES) return true
         const length = this.#length.readUInt32BE(0)
         if (length > FRAME_BYTES_MAX + ENVELOPE_BYTES_MAX) return false
-        // Not zeroed: every byte is written before the frame is passed on.
+        // The buffer need not be zeroed, because every byte is written before the frame is passed on.
         this.#frame = lend(length)
         this.#frameHave = 0
       }

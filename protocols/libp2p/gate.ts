@@ -1,6 +1,6 @@
 /**
- * Which peers may connect: those that are allowed, except while they are blocked for bad frames. libp2p asks before it
- * dials and, for incoming connections, as soon as the handshake has proved the peer id, before any protocol runs. A
+ * Decides which peers may connect: the allowed peers, except while they are blocked for bad frames. libp2p asks before
+ * it dials and, for incoming connections, as soon as the handshake has proved the peer id, before any protocol runs. A
  * removed peer may connect now and then, only to be told of its removal; each protocol refuses the streams that it
  * opens meanwhile.
  */
@@ -17,10 +17,10 @@ export class Gate {
   readonly #nowMs: () => number
   readonly #self: PeerId
   #allowed: ReadonlyMap<PeerId, readonly string[]> = new Map()
-  /** Times of the latest bad frames, at most BAD_FRAMES_PER_MINUTE_MAX + 1. */
+  /** The times of each peer's latest bad frames, at most BAD_FRAMES_PER_MINUTE_MAX + 1. */
   readonly #badMs = new Map<PeerId, number[]>()
   readonly #blockedUntilMs = new Map<PeerId, number>()
-  /** Removed peers, and when each was told last. */
+  /** The removed peers, and when each was last notified of its removal. */
   readonly #toldMs = new Map<PeerId, number>()
 
   constructor(self: PeerId, nowMs: () => number = () => performance.now()) {
@@ -51,7 +51,7 @@ export class Gate {
     )
   }
 
-  /** Records that it is told now. */
+  /** Records that a removed peer has just been notified of its removal. */
   notice(peer: PeerId): void {
     this.#toldMs.set(peer, this.#nowMs())
   }
@@ -69,7 +69,7 @@ export class Gate {
     return this.#allowed
   }
 
-  /** All other peers that may be dialled now. */
+  /** Returns all other peers that may be dialled now. */
   peers(): PeerId[] {
     return [...this.#allowed.keys()].filter((peer) => this.admits(peer))
   }
@@ -78,7 +78,7 @@ export class Gate {
     return this.#allowed.get(peer) ?? []
   }
 
-  /** Counts a bad frame; true when it was one too many, and the peer is blocked for REFUSED_MS. */
+  /** Counts a bad frame. Returns true if that exceeds the limit, which blocks the peer for REFUSED_MS. */
   blame(peer: PeerId): boolean {
     if (!this.#allowed.has(peer)) return false
     const bad = [...this.#recent(peer), this.#nowMs()].slice(-BAD_FRAMES_PER_MINUTE_MAX - 1)
@@ -89,7 +89,7 @@ export class Gate {
     return true
   }
 
-  /** The number of bad frames in the last minute. */
+  /** Returns the number of bad frames that a peer sent in the last minute. */
   badFrames(peer: PeerId): number {
     return this.#recent(peer).length
   }
@@ -111,7 +111,8 @@ export class Gate {
       denyInboundUpgradedConnection: denyInbound,
       denyOutboundUpgradedConnection: deny,
       // As a relay, this peer gives slots and circuits to admitted peers only, at both ends. As an end of a circuit, it
-      // refuses strangers here already; the others prove their id through the relay, and are checked again above.
+      // refuses unknown peer ids at once. Admitted peers then prove their id through the relay, and are checked again
+      // above.
       denyInboundRelayReservation: deny,
       denyOutboundRelayedConnection: (source, destination) => deny(source) || deny(destination),
       denyInboundRelayedConnection: (relay, remote) => deny(relay) || deny(remote),

@@ -8,7 +8,7 @@ import type { PeerId } from '../ids.ts'
 
 const SEED_BYTES = 32
 
-/** A new private key, as protobuf. Synchronous, so that it is created and stored in one step. */
+/** Returns a new private key as protobuf. It is synchronous, so that the key can be created and stored in one step. */
 export function newPrivateKey(): Uint8Array {
   const { d, x } = generateKeyPairSync('ed25519').privateKey.export({ format: 'jwk' })
   // libp2p's raw form is the seed and the public key.
@@ -20,11 +20,12 @@ export function newPrivateKey(): Uint8Array {
 export function loadPrivateKey(protobuf: Uint8Array): Ed25519PrivateKey {
   try {
     const key = privateKeyFromProtobuf(protobuf)
-    // libp2p trusts the second half, the public key. With a damaged seed, all signatures would be invalid.
+    // libp2p does not check that the public half of the key matches the seed. With a damaged seed, all signatures would
+    // be invalid.
     if (key.type === 'Ed25519' && publicKeyOf(key.raw.subarray(0, SEED_BYTES)).equals(key.publicKey.raw))
       return key
   } catch {
-    // Reported below.
+    // A key that cannot be parsed gets the same error as any other invalid key.
   }
   throw new GodwitError({ code: 'DATA_CORRUPT', what: 'the private key', why: 'not an Ed25519 key' })
 }
@@ -40,10 +41,13 @@ const PKCS8_HEAD = Buffer.from('302e020100300506032b657004220420', 'hex')
 export const peerIdOf = (protobuf: Uint8Array): PeerId =>
   peerIdFromPrivateKey(loadPrivateKey(protobuf)).toString()
 
-/** The 32 bytes from which other libraries derive the same key pair. */
+/** Returns the 32-byte seed from which other libraries derive the same key pair. */
 export const seedOf = (protobuf: Uint8Array): Uint8Array => loadPrivateKey(protobuf).raw.slice(0, SEED_BYTES)
 
-/** The 32 bytes of the public key in a peer id. @throws Error for an id that has none */
+/**
+ * Returns the 32 bytes of the public key in a peer id.
+ * @throws Error for an id without an Ed25519 key.
+ */
 export function publicKeyIn(peer: PeerId): Uint8Array {
   const { publicKey } = peerIdFromString(peer)
   if (publicKey?.type !== 'Ed25519') throw new Error(`${peer} has no Ed25519 key`)

@@ -4,7 +4,7 @@ import { FrameReader } from './frames.ts'
 
 export type Inbound = {
   readonly onFrame: (frame: Uint8Array) => void
-  /** A frame was too long, or cut short by its sender. */
+  /** Called when a frame is too long, or its sender has truncated it. */
   readonly onBad: (why: string) => void
 }
 

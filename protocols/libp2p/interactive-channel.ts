@@ -1,7 +1,8 @@
 /**
- * A channel for what people type and see (INTERACTIVE in transport.ts): a stream on the connection that carries Raft and requests. It
- * has no caps and no pace, because bulk gives way to it. Its two ends acknowledge what they have used, and so keep only a few KiB in
- * flight (protocols/guest/stream.ts): Raft messages never wait behind more than that.
+ * A channel for what people type and see (INTERACTIVE in transport.ts): a stream on the connection that carries Raft
+ * and requests. It has no bandwidth caps and no pacing, because it has priority over bulk data. Its two ends
+ * acknowledge what they have used, and so keep only a few KiB in flight (protocols/guest/stream.ts): Raft messages
+ * never wait behind more than that.
  */
 import type { Stream } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
@@ -30,7 +31,7 @@ export class InteractiveChannel implements Channel {
     this.#blame = blame
     // Frames wait in the stream until there is a handler.
     if (stream.readStatus === 'readable') stream.pause()
-    // In a microtask: the frame reader first reports a frame that was cut short.
+    // The channel closes in a microtask, so that the frame reader can first report a truncated frame.
     stream.addEventListener('end', () => queueMicrotask(() => this.close()), { once: true })
     stream.addEventListener('close', () => this.close(), { once: true })
     if (stream.status !== 'open') setImmediate(() => this.close())
@@ -65,14 +66,14 @@ export class InteractiveChannel implements Channel {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    // So that a handler that is added in the same turn as `close` is called, too.
+    // The handlers run in a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => this.#closeHandlers.splice(0).forEach((handler) => handler()))
     const cut = (error: unknown): void => this.#stream.abort(error as Error)
     this.#stream.closeRead().catch(cut)
     this.#stream.close({ signal: AbortSignal.timeout(CLOSE_MS) }).catch(cut)
   }
 
-  /** Nothing to limit: see above. */
+  /** Does nothing, because interactive channels have no bandwidth caps. */
   limit(): void {}
 
   sentBytes(): number {

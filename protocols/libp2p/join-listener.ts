@@ -31,15 +31,15 @@ import { reachable, startedOn } from './node.ts'
 import { connectionManager, stack } from './stack.ts'
 
 const CONNECTIONS_MAX = 8
-/** Of those, from one address: one stranger must not block the others. */
+/** The most connections from one address, so that one unknown client cannot block all others. */
 const CONNECTIONS_PER_ADDRESS_MAX = 4
-/** Long enough to commit an entry of the mesh group over a slow link. */
+/** The longest lifetime of a connection, which is enough to commit an entry of the mesh group over a slow link. */
 const CONNECTION_MS_MAX = 10_000
 const ATTEMPTS_PER_MINUTE_MAX = { address: 5, all: 30 }
 const MINUTE_MS = 60_000
 
 export type JoinListener = {
-  /** Multiaddrs with the peer id, for tokens; at most ADDRESSES_MAX. */
+  /** Returns up to ADDRESSES_MAX multiaddrs of the listener, with the peer id, for use in tokens. */
   addresses(): string[]
   close(): Promise<void>
 }
@@ -101,7 +101,7 @@ export async function openJoinListener({
   }
 }
 
-/** Bounds the duration of a connection and the number from its address, which `open` counts. */
+/** Bounds the duration of a connection and the number of connections from its address, which `open` counts. */
 function limit(connection: Connection, open: Map<string, number>): void {
   const address = hostOf(connection.remoteAddr)
   const count = (open.get(address) ?? 0) + 1
@@ -147,7 +147,10 @@ function answerHello(
   readFrames(stream, { onFrame, onBad: () => {} })
 }
 
-/** Names as many peers as fit into a frame; the joiner learns the others from the mesh's log. */
+/**
+ * Encodes the answer to a hello, with as many peers as fit into a frame. The new peer learns the remaining peers from
+ * the mesh's log.
+ */
 function answerOf(outcome: Outcome<JoinWelcome>): Uint8Array {
   if (!outcome.ok) return joinAnswer.encode({ kind: 'refused', failure: encodeFailure(outcome.failure) })
   const peers = outcome.value.peers.map((peer) => ({
@@ -167,11 +170,11 @@ function answerOf(outcome: Outcome<JoinWelcome>): Uint8Array {
   }
 }
 
-/** Limits the attempts a minute, from one address and in all. */
+/** Limits the join attempts per minute, for each address and in total. */
 export class Attempts {
   #recent: { address: string; atMs: number }[] = []
 
-  /** 0 when the attempt is allowed, which counts it; else how long to wait. */
+  /** Counts an attempt and returns 0 if it is allowed. Otherwise returns how many ms to wait. */
   refuse(address: string, nowMs: number): number {
     this.#recent = this.#recent.filter(({ atMs }) => atMs > nowMs - MINUTE_MS)
     const own = this.#recent.filter((attempt) => attempt.address === address)
@@ -228,7 +231,7 @@ export async function requestJoin({
   }
 }
 
-/** By the code of a system error. */
+/** The description of a failed dial for each system error code. */
 const DIAL_ERRORS: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'refused the connection',
   EHOSTUNREACH: 'cannot be reached from this host',
@@ -244,7 +247,7 @@ type DialError = {
   readonly hostname?: string
 }
 
-/** One address of a join listener, and what came of it: `192.0.2.7 port 4711 did not answer`. */
+/** Describes why one address of a join listener failed, such as `192.0.2.7 port 4711 did not answer`. */
 function describeDial(address: string, error: unknown): string {
   const [, kind = '', host = '', , port = ''] = address.split('/')
   const errors = (error instanceof AggregateError ? error.errors : [error]) as readonly DialError[]

@@ -1,6 +1,6 @@
 /**
- * The peers to stay connected with. In a quiet mesh membership names them. Otherwise they are all, or in a large mesh those first by a
- * hash of both ids, so that both ends choose the same pairs.
+ * Chooses the peers to stay connected with. In a quiet mesh the membership protocol names them. Otherwise all peers are
+ * kept, or in a large mesh the peers that rank first by a hash of both ids, so that both ends choose the same pairs.
  */
 import { hash } from 'node:crypto'
 import type { PeerId } from '../ids.ts'
@@ -10,7 +10,10 @@ import type { Gate } from './gate.ts'
 export class KeptPeers {
   readonly #self: PeerId
   readonly #gate: Gate
-  /** Chosen again only when the mesh's peers change: it is asked twice a second, and takes milliseconds with thousands. */
+  /**
+   * Caches the choice until the mesh's peers change. The choice is needed twice a second, and takes milliseconds with
+   * thousands of peers.
+   */
   #chosen: { readonly among: Gate['allowed']; readonly peers: readonly PeerId[] } | undefined
 
   constructor(self: PeerId, gate: Gate) {
@@ -29,7 +32,7 @@ export class KeptPeers {
   #choose(all: readonly PeerId[]): PeerId[] {
     const others = all.filter((peer) => peer !== this.#self)
     if (others.length <= PEERS_KEPT_MAX) return others
-    // Not rendezvous.ts: released peers use SHA-256 here, and both ends must choose the same pairs.
+    // This cannot use rendezvous.ts, because released peers use SHA-256 here, and both ends must choose the same pairs.
     const rank = (peer: PeerId): string => hash('sha256', [this.#self, peer].sort().join(' '), 'hex')
     return others
       .map((peer) => ({ peer, rank: rank(peer) }))

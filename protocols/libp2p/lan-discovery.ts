@@ -1,4 +1,7 @@
-/** Finds peers on the LAN by mDNS, and asks only while one is missing: on a host with a modem, multicasts are billed like other bytes. */
+/**
+ * Finds peers on the LAN by mDNS, and sends queries only while a peer is missing: on a host with a modem, multicasts
+ * are billed like other bytes.
+ */
 import { mdns } from '@libp2p/mdns'
 
 type Discovery = { start(): Promise<void>; readonly mdns?: { query(packet: unknown): void } }

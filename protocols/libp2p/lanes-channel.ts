@@ -22,26 +22,29 @@ import { AHEAD_BYTES_MAX, CLOSE_MS } from './socket-channel.ts'
 
 /** A frame that a lane carries in this time is not split. */
 const WHOLE_MS = 100
-/** A channel with more than this part of the rate that bulk-pacer.ts allows is limited by that, and not by the link. */
+/**
+ * A channel that reaches this fraction of the rate that bulk-pacer.ts allows counts as limited by pacing, and not by
+ * the link.
+ */
 const CAPPED_PART = 0.8
-/** The length of a measurement in round trips, and the most that new lanes take to open. */
+/** The length of a measurement in round trips. OPEN_TRIPS_MAX is the longest wait for new lanes to open. */
 const MEASURE_TRIPS = 3
 const OPEN_TRIPS_MAX = 10
 
 type Lane = SenderLane & {
   readonly channel: Channel
-  /** Acknowledgements that its socket has not taken yet. */
+  /** The number of acknowledgements that the lane's socket has not accepted yet. */
   pendingAcks: number
 }
 
 type Options = {
   readonly peer: PeerId
   readonly blame: (why: string) => void
-  /** Where the other end can be asked to open more lanes. */
+  /** The hooks for adding lanes. Only the end that decides the number of lanes has them. */
   readonly widen?: {
-    /** Measured beside the channel; undefined when more lanes would be of no use. */
+    /** Measures a round trip outside the channel. Resolves to undefined if more lanes would not help. */
     roundTrip(): Promise<RoundTrip | undefined>
-    /** Undefined: its queue needs no limit. */
+    /** Returns the link for the congestion window, or undefined if the data in flight needs no limit. */
     link(): Link | undefined
     invite(): void
     readonly flow: Pick<Flow, 'pacing' | 'unpacedChannels'>
@@ -58,7 +61,10 @@ export class LanesChannel implements Channel {
     end: () => this.#hangUp(),
   })
   #frameHandler: ((frame: Uint8Array) => void) | undefined
-  /** Arrived before there was a handler. They are not acknowledged until then, so that the other end stops. */
+  /**
+   * The pieces that arrived before there was a frame handler. They are not acknowledged until there is one, so that the
+   * other end stops sending.
+   */
   readonly #early: { readonly lane: Lane; readonly piece: Piece }[] = []
   readonly #drainHandlers: (() => void)[] = []
   readonly #closeHandlers: (() => void)[] = []
@@ -69,21 +75,22 @@ export class LanesChannel implements Channel {
   #timer: NodeJS.Timeout | undefined
   readonly #laneCount = newLaneCount()
   /**
-   * Longer frames are split also on a single lane: a second lane may open, and would have to wait for the rest. None opens for what the
-   * end that has dialled sends, such as the memory of a guest.
+   * The longest frame that is sent whole on a single lane. Longer frames are split, because a second lane may open and
+   * would have to wait for them. The dialling end has no limit, because no lane opens for its data, such as a guest's
+   * memory.
    */
   #wholeBytesMax: number
   #measuring = false
   #isUnpaced = false
   #mayBePaced = true
-  /** In the current measurement: how often the lanes were filled, and how often frames were left waiting. */
+  /** How often the lanes were filled during the current measurement, and how often frames were left waiting. */
   #fills = 0
   #fillsLeftWaiting = 0
-  /** Of lanes that are closed. */
+  /** The bytes that were sent and received on lanes that have closed. */
   #closedSentBytes = 0
   #closedReceivedBytes = 0
 
-  /** Lanes are channels that take one frame at a time. */
+  /** `first` is the first lane. A lane is a channel that buffers only one frame at a time. */
   constructor(first: Channel, options: Options) {
     this.peer = options.peer
     this.#options = options
@@ -167,7 +174,10 @@ export class LanesChannel implements Channel {
     this.#setUnpaced(!this.#closed)
   }
 
-  /** A channel with several lanes is not paced (bulk-pacer.ts): that would hide what they bring. */
+  /**
+   * Turns pacing (bulk-pacer.ts) off or on. A channel with several lanes is not paced, because pacing would hide their
+   * speedup.
+   */
   #setUnpaced(isUnpaced: boolean): void {
     const { widen } = this.#options
     if (widen !== undefined && isUnpaced !== this.#isUnpaced) widen.flow.unpacedChannels += isUnpaced ? 1 : -1
@@ -178,7 +188,7 @@ export class LanesChannel implements Channel {
     if (this.#closed) return
     this.#closed = true
     this.#setUnpaced(false)
-    // In a microtask, so that a handler that is added in the same turn as `close` is called, too.
+    // The handlers run in a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => this.#closeHandlers.splice(0).forEach((handler) => handler()))
     this.#readEarly()
   }
@@ -208,7 +218,7 @@ export class LanesChannel implements Channel {
     return false
   }
 
-  /** False when the piece breaks the protocol. */
+  /** Handles a received piece. Returns false if the piece breaks the protocol. */
   #accept(lane: Lane, piece: Piece): boolean {
     if (piece.kind === 'ack') {
       const atMs = ackTimeMs(piece)
@@ -220,12 +230,12 @@ export class LanesChannel implements Channel {
     if (this.#frameHandler === undefined && !this.#closed)
       return this.#early.push({ lane, piece }) <= BULK_AHEAD_PIECES && piece.bytes.length <= PIECE_BYTES
     lane.channel.send(packAck(piece.number, performance.now()))
-    // At most BULK_AHEAD_PIECES are in flight, most of them once: a peer that sends more without reading
-    // acknowledgements is at fault.
+    // At most BULK_AHEAD_PIECES pieces are in flight, and few are sent twice. A peer that sends more without reading
+    // the acknowledgements is at fault.
     return ++lane.pendingAcks <= 2 * BULK_AHEAD_PIECES && this.#reassembly.add(piece)
   }
 
-  /** Sends what the lanes may have. */
+  /** Sends as many pieces as the lanes may have in flight. */
   #fill(): void {
     const lanes = this.#options.widen === undefined ? this.#lanes.length : this.#laneCount.lanes
     const terms = {
@@ -265,7 +275,7 @@ export class LanesChannel implements Channel {
       const { lanes } = this.#laneCount
       this.#setUnpaced(lanes > 1 || !this.#mayBePaced)
       for (let each = this.#lanes.length; each < lanes; each++) widen.invite()
-      // The next measurement begins once they are open.
+      // The next measurement begins once the new lanes are open.
       for (let trips = 0; trips < OPEN_TRIPS_MAX && this.#lanes.length < lanes; trips++) await rest(minRttMs)
     } while (this.#fills > 0 && !this.#closed)
     this.#measuring = false

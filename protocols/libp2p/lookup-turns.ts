@@ -1,12 +1,16 @@
 /**
- * When the addresses of a peer that cannot be dialled are looked up in the DHT. A lookup asks up to twenty peers, and costs the mesh
- * a fifth of a second of CPU time. It seldom helps: most such peers are off or cut off, and one that has moved dials the others itself.
+ * Decides when the addresses of a peer that cannot be dialled are looked up in the DHT. A lookup asks up to twenty
+ * peers, and costs the mesh a fifth of a second of CPU time. It seldom helps: most such peers are off or cut off, and
+ * one that has moved dials the others itself.
  */
 import { backoff, type Backoff } from '../tasks.ts'
 
-/** Not sooner: a lookup would delay the election that follows when a leader dies. */
+/** The least delay before the first lookup. An earlier lookup would delay the election that follows when a leader dies. */
 const FIRST_MS = 5_000
-/** All peers lose the same one at the same time. Each waits a random part of this for every peer that it keeps, so that they take turns. */
+/**
+ * Spreads out the lookups, because all peers lose a failed peer at the same time. Each waits a random time of up to
+ * TURN_MS times its number of kept peers.
+ */
 const TURN_MS = 2_000
 /** The time to the next lookup of the same peer doubles. */
 const AGAIN_MS = { first: 30_000, max: 24 * 3_600_000 }
@@ -16,7 +20,10 @@ const GAP_MS = 10_000
 /** When one unreachable peer is looked up next, and the waits after its lookups. */
 export type LookupTurn = { dueMs: number; readonly pauses: Backoff }
 
-/** @param chance 0 to 1 */
+/**
+ * Schedules the first lookup of a peer.
+ * @param chance A random number from 0 to 1.
+ */
 export const firstTurn = (nowMs: number, keptPeers: number, chance: number): LookupTurn => ({
   dueMs: nowMs + FIRST_MS + chance * keptPeers * TURN_MS,
   pauses: backoff(AGAIN_MS.first, AGAIN_MS.max),

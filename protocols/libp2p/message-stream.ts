@@ -8,7 +8,7 @@ import { type Failure, failureOf } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import { DIAL_MS_MAX, SEND_QUEUE_FRAMES_MAX } from '../limits.ts'
 
-/** A peer that does not serve a protocol yet is tried again after this. */
+/** A peer that does not serve a protocol yet is tried again after this delay. */
 const UNSUPPORTED_PAUSE_MS = 200
 
 export type QueuedFrame = { readonly packed: Uint8Array; sent: boolean; cancelled: boolean }
@@ -17,9 +17,9 @@ export type MessageStreamOptions = {
   readonly peer: PeerId
   readonly protocol: string
   connect(dial: boolean): Promise<Connection>
-  /** Once per stream, before anything is written. */
+  /** Called once per stream, before anything is written. */
   onOpen?(stream: Stream): void
-  /** The stream failed, or could not be opened; in that case the waiting frames are dropped. */
+  /** Called when the stream fails or cannot be opened. If it cannot be opened, the waiting frames are dropped. */
   onDown?(failure: Failure): void
 }
 
@@ -35,7 +35,7 @@ export class MessageStream {
     this.#options = options
   }
 
-  /** `dial`: whether to connect for it; without a connection the frame is dropped otherwise. */
+  /** Queues a frame. If there is no connection and `dial` is false, the frame is dropped. */
   send(packed: Uint8Array, dial = true): QueuedFrame {
     const queued: QueuedFrame = { packed, sent: false, cancelled: false }
     if (this.#stream === undefined && performance.now() < this.#pausedUntilMs) {
@@ -115,7 +115,10 @@ export class MessageStream {
   }
 }
 
-/** libp2p throws when a stream fails during a write; its 'close' event follows and is handled. */
+/**
+ * Writes to a stream without throwing. libp2p throws when a stream fails during a write, but the 'close' event that
+ * follows handles the failure.
+ */
 export function sendOn(stream: Stream, packed: Uint8Array): boolean {
   try {
     return stream.send(packed)

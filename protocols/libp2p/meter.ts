@@ -1,10 +1,11 @@
 /**
- * The meter of real sockets. The total of a socket is its payload, which Node counts, plus headers, acknowledgements and retransmissions.
- * Those are estimated, and corrected from Linux's counts for each socket that lasts a minute. The streams of a socket share its total
- * by their frames. A relayed connection has no socket: its streams take their shares of the one to the relay.
+ * Measures the traffic of real sockets by purpose. The total of a socket is its payload, which Node counts, plus
+ * headers, acknowledgements and retransmissions. Those are estimated, and corrected from Linux's counts for each socket
+ * that lasts a minute. The streams of a socket share its total by their frames. A relayed connection has no socket: its
+ * streams take their shares of the socket to the relay.
  *
- * Nothing here runs for each read or write of a bulk socket. libp2p has no hook for frames; test/protocols/libp2p/meter.test.ts checks
- * the internals that this file relies on.
+ * Nothing here runs for each read or write of a bulk socket. libp2p has no hook for frames;
+ * test/protocols/libp2p/meter.test.ts checks the internals that this file relies on.
  */
 import { isIPv6, type Socket } from 'node:net'
 import type { Connection, Libp2pEvents, Stream, Transport, TypedEventTarget } from '@libp2p/interface'
@@ -20,23 +21,32 @@ import {
 } from '../traffic.ts'
 import { readSockets, socketLines } from './packet-loss.ts'
 
-/** IP and TCP with timestamps. */
+/** The size of the IP and TCP headers of a packet, with TCP timestamps. */
 const HEADERS_BYTES = { v4: 52, v6: 72 }
-/** A full packet and half an acknowledgement. */
+/** Each 1,448 bytes of payload cost one full packet and half an acknowledgement. */
 const PACKETS_PER_BYTE = 1.5 / 1_448
 /** A small frame has a packet of its own, and mostly an acknowledgement. */
 const PACKETS_PER_FRAME = 1.45
-/** Of TCP's and TLS's handshakes, and of the end. */
+/** The number of packets for the TCP and TLS handshakes and for closing the socket. */
 const HANDSHAKE_PACKETS = 14
-/** Node does not count the TLS handshake of a bulk socket, and nothing counts that inside a circuit. */
+/**
+ * The estimated size of a TLS handshake. Node does not count the handshake of a bulk socket, and nothing counts a
+ * handshake inside a relay circuit.
+ */
 const HANDSHAKE_BYTES = 3_000
-/** What a frame costs beside its payload: headers of yamux, TLS and its packets. */
+/** The overhead of a frame: the headers of yamux, TLS and the frame's packets. */
 const FRAME_BYTES = 110
-/** A SYN, or the answer that refuses it. Linux repeats it about once a second. */
+/** The size of a SYN, or of the answer that refuses it. Linux repeats a SYN about once a second. */
 const SYN_BYTES = 60
-/** Just under a minute, so that each of the forecast's minutes has one correction. */
+/**
+ * The interval between corrections from Linux's counts. It is just under a minute, so that each minute of the traffic
+ * forecast has one.
+ */
 const LOOK_MS = 55_000
-/** Streams that wait for their shares, which keeps closed ones in memory. */
+/**
+ * The most streams that wait for their share of a socket's bytes. A limit is needed because waiting keeps closed
+ * streams in memory.
+ */
 const WAITING_MAX = 256
 
 type Header = {
@@ -56,7 +66,10 @@ type Internals = {
 }
 const YAMUX = { data: 0, windowUpdate: 1 }
 
-/** The purpose of a stream or bulk socket is asked for late, because it is not known for its first bytes. */
+/**
+ * A source of traffic. The purpose of a stream or bulk socket is looked up late, because it is not yet known when the
+ * first bytes pass.
+ */
 type User = Stream | Socket | Purpose
 type Account = {
   readonly peer: PeerId
@@ -64,23 +77,26 @@ type Account = {
   readonly address: string
   readonly ends: string
   frames: number
-  /** Linux's count of all but payload, less the estimate. */
+  /** The overhead that Linux has counted, minus the estimated overhead. */
   correctionBytes: number
   settledBytes: number
-  /** Weights since it was last settled. */
+  /** The weight of each source of traffic since the socket's bytes were last attributed. */
   readonly waiting: Map<User, number>
-  /** The weights by which it was last settled. */
+  /** The weights by which the socket's bytes were last attributed to purposes. */
   shares: ByPurpose
   readonly connection?: Connection
 }
 
-/** `circuit`: a stream that carries a relayed connection of this peer. */
+/**
+ * The purpose of each labelled stream or socket. `circuit` marks a stream that carries a relayed connection of this
+ * peer.
+ */
 const labels = new WeakMap<Stream | Socket, Purpose | 'circuit'>()
 export const countAs = (user: Stream | Socket, purpose: Purpose): void => void labels.set(user, purpose)
 
 export class SocketMeter implements Meter {
   readonly #accounts = new Set<Account>()
-  /** Since the last `take`. */
+  /** The bytes that were attributed since the last `take`, by peer and purpose. */
   readonly #settled = new Map<PeerId, ByPurpose>()
   readonly #read: typeof readSockets
   #lookedMs = -Infinity
@@ -103,7 +119,7 @@ export class SocketMeter implements Meter {
     this.#bytesOf(peer).connections += HANDSHAKE_BYTES
   }
 
-  /** A libp2p service. */
+  /** The libp2p service that meters each new connection. */
   readonly service = ({ events }: { readonly events: TypedEventTarget<Libp2pEvents> }): object => {
     events.addEventListener('connection:open', ({ detail }) => this.#addConnection(detail))
     return {}
@@ -121,7 +137,7 @@ export class SocketMeter implements Meter {
     this.#weigh(account, 'connections', HANDSHAKE_BYTES)
     if (circuit !== undefined) labels.set(circuit, 'circuit')
     const count = ({ flag, length, streamID, type }: Header): void => {
-      // These travel with other frames (encrypter.ts).
+      // Window updates are not counted, because they travel with other frames (encrypter.ts).
       if (type === YAMUX.windowUpdate && flag === 0) return
       if (socket !== undefined) account.frames++
       const user = streamID === 0 ? 'pings' : muxer.streams.find(({ streamId }) => streamId === streamID)
@@ -138,7 +154,10 @@ export class SocketMeter implements Meter {
     }
   }
 
-  /** A site that is down is dialled again and again. */
+  /**
+   * Makes a transport count the packets of failed dials. These add up, because a site that is down is dialled again and
+   * again.
+   */
   countingFailedDials(tcp: Transport): Transport {
     const dial = tcp.dial.bind(tcp)
     tcp.dial = (address, options) => {
@@ -197,7 +216,7 @@ export class SocketMeter implements Meter {
     }
     waiting.clear()
     if (totalOf(weights) > 0) account.shares = weights
-    // Counts never go back: what was estimated too high is taken off later bytes.
+    // Counts never decrease, so an overestimate is subtracted from later bytes.
     const due =
       payloadBytes(socket) + estimatedBytes(account) + account.correctionBytes - account.settledBytes
     if (due <= 0) return
@@ -212,7 +231,7 @@ export class SocketMeter implements Meter {
     return bytes
   }
 
-  /** Where `ss` is missing, the estimates stay. */
+  /** Corrects the estimated overhead with the counts from `ss`. If `ss` is missing, the estimates stay. */
   async #correct(accounts: readonly Account[]): Promise<void> {
     if (accounts.length === 0) return
     this.#lookedMs = performance.now()
@@ -235,7 +254,7 @@ function labelOf(user: User): Purpose | 'circuit' {
   return labels.get(user) ?? purposeOf('protocol' in user ? user.protocol : '')
 }
 
-/** Node has no `bytesWritten` for some destroyed sockets. */
+/** Returns the bytes that a socket has read and written. Node has no `bytesWritten` for some destroyed sockets. */
 const payloadBytes = (socket: Socket): number => socket.bytesRead + (socket.bytesWritten || 0)
 const headersBytes = ({ address }: Account): number => HEADERS_BYTES[isIPv6(address) ? 'v6' : 'v4']
 const estimatedBytes = (account: Account): number =>

@@ -18,7 +18,10 @@ type TcpComponents = Parameters<ReturnType<typeof tcp>>[0]
 type TcpDial = Transport['dial']
 type DialOptions = Parameters<TcpDial>[1]
 
-/** Observed addresses that are offered for hole punching: one, or two with IPv6, and as many from before a change. */
+/**
+ * The most observed addresses that are offered for hole punching: one, or two with IPv6, and as many from before a
+ * change.
+ */
 const OBSERVED_MAX = 4
 const HOLE_TRIES = 2
 
@@ -53,7 +56,7 @@ export class SharedPort {
     this.#observed = [...others, observedAddr].slice(-OBSERVED_MAX)
   }
 
-  /** The external addresses from which this peer dials. */
+  /** Returns the external addresses from which this peer dials. */
   observed(): Multiaddr[] {
     return this.#observed
   }
@@ -73,7 +76,10 @@ export class SharedPort {
   }
 }
 
-/** When both ends dial each other, one has to act as the server, also for yamux, which decides by the direction. */
+/**
+ * Marks a dial as inbound if this end is not the initiator. When both ends dial each other, one has to act as the
+ * server, and yamux decides its role by the direction.
+ */
 function asServer(options: DialOptions): DialOptions {
   const { upgrader } = options
   if ((options as { initiator?: boolean }).initiator !== false) return options
@@ -82,7 +88,7 @@ function asServer(options: DialOptions): DialOptions {
   return { ...options, upgrader: override(upgrader, { upgradeOutbound }) }
 }
 
-/** A port on which nothing listens: dials cannot share the port of a listening socket. */
+/** Returns a port on which nothing listens, because dials cannot share the port of a listening socket. */
 function freePort(): Promise<number> {
   return new Promise((resolve, reject) => {
     const server = createServer().on('error', reject)
@@ -121,7 +127,8 @@ export const holePunching =
   (sharedPort: SharedPort) =>
   (components: Components): unknown => {
     const { addressManager, connectionManager, registrar, transportManager } = components
-    // Both may have dialled each other through relays, and the first circuit has led to a direct connection.
+    // Hole punching is skipped if a direct connection exists. Both peers may have dialled each other through relays,
+    // and the first circuit may have led to one.
     const isDirect = (peer: Connection['remotePeer']): boolean =>
       connectionManager.getConnections(peer).some(({ direct, status }) => direct && status === 'open')
     return dcutr({ timeout: DIAL_MS_MAX, retries: HOLE_TRIES })({
@@ -136,7 +143,8 @@ export const holePunching =
                 dial: (address, signal) => transportManager.dial(address, { ...options, signal }),
                 discard: (connection) => connection.abort(new Error('another address was faster')),
                 signal: options.signal,
-                // All at once: both ends have to dial at the same time to open their NATs.
+                // All addresses are dialled at once, because both ends have to dial at the same time to open their
+                // NATs.
                 nextMs: 0,
               })
             : connectionManager.openConnection(target, options),
@@ -170,7 +178,7 @@ export function listening({ addressManager, transportManager }: Components): { c
   return {
     confirm: () => {
       const addresses = transportManager.getAddrs()
-      // Only new ones, so that an address that was withdrawn stays so.
+      // Only new addresses are confirmed, so that a withdrawn address stays withdrawn.
       for (const address of addresses)
         if (!known.has(address.toString()))
           addressManager.confirmObservedAddr(address, { type: 'transport', ttl: 1 })
@@ -179,7 +187,7 @@ export function listening({ addressManager, transportManager }: Components): { c
   }
 }
 
-/** libp2p's components are a proxy that throws for unknown names; these are the ones that AutoNAT and DCUtR read. */
+/** Copies the components that AutoNAT and DCUtR read. libp2p's own object is a proxy that throws for unknown names. */
 const pick = (components: Components): Components => ({
   registrar: components.registrar,
   addressManager: components.addressManager,

@@ -24,7 +24,7 @@ import { connectionManager, stack } from './stack.ts'
 import { Libp2pTransport } from './transport.ts'
 
 export type NetworkConfig = {
-  /** A protobuf, from identity.ts. */
+  /** This peer's private key as a protobuf (identity.ts). */
   readonly privateKey: Uint8Array
   readonly meshId: string
   /** Multiaddrs to listen on. */
@@ -41,7 +41,7 @@ export type NetworkConfig = {
   readonly pacesBulk?: boolean
   /** The peers that are admitted from the start, with their last known addresses. */
   readonly peers?: ReadonlyMap<PeerId, readonly string[]>
-  /** Applies the caps on bulk; given when other traffic of this host shares them. */
+  /** The shaper that applies the bandwidth caps to bulk data. Pass one if other traffic of this host shares the caps. */
   readonly shaper?: Shaper
   /** Gets a line for each failed dial, dropped peer and bad frame. */
   readonly log?: (line: string) => void
@@ -56,7 +56,10 @@ export type Network = {
 }
 
 const LISTEN = ['/ip4/0.0.0.0/tcp/4710']
-/** Between two looks for new addresses: a router gives them seconds after the boot, and may change the prefix every day. */
+/**
+ * The interval between checks for new addresses. A router assigns addresses seconds after the boot, and may change the
+ * prefix every day.
+ */
 const NEW_ADDRESSES_MS = 5_000
 
 /**
@@ -92,7 +95,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
       connectionManager,
       peerDiscovery: lan === undefined ? [] : [lan.lanDiscovery(config.meshId, lacksNearPeer)],
       services: {
-        // The first, so that it sees a connection before others open streams on it.
+        // The meter comes first, so that it sees a connection before other services open streams on it.
         meter: meter.service,
         identify: identify(),
         ping: ping(PINGS),
@@ -169,8 +172,8 @@ export async function startedOn<T>(listen: readonly string[], start: () => Promi
 }
 
 /**
- * The addresses to publish. Those of loopback count only when there are no others, as in tests. IPv4 and IPv6 take turns, because
- * tokens and records hold only the first few, and another host may have one family alone.
+ * Returns the addresses to publish. Loopback addresses count only when there are no others, as in tests. IPv4 and IPv6
+ * take turns, because tokens and records hold only the first few, and another host may have one family alone.
  */
 export function reachable(addresses: Multiaddr[]): Multiaddr[] {
   const elsewhere = addresses.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address.toString()))

@@ -13,19 +13,25 @@ import { issueCertificate, verifyCertificate } from './certificate.ts'
 import { loadPrivateKey } from './identity.ts'
 import { startedOn } from './node.ts'
 
-/** `control`: commands; `file`: the bytes of a file that a command names; `login`: a token. */
+/** A connection carries commands (`control`), the bytes of a file that a command names (`file`), or a token (`login`). */
 const PURPOSES = ['control', 'file', 'login'] as const
 export type Purpose = (typeof PURPOSES)[number]
 
 const protocolOf = (purpose: Purpose): string => `godwit-${purpose}/1`
 const TLS = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3', rejectUnauthorized: false } as const
 
-/** For the handshake and the first request. An entry of the mesh's group over a slow link takes as long. */
+/**
+ * The time that a client has for the handshake and its first request before it is admitted. Committing an entry of the
+ * mesh's group over a slow link takes as long.
+ */
 const STRANGER_MS_MAX = 10_000
 const STRANGERS_MAX = { address: 4, all: 16 }
-/** Finds a dead link: a laptop was closed. */
+/** The TCP keep-alive delay, which detects a dead link, for example to a laptop that was closed. */
 const KEEP_ALIVE_MS = 30_000
-/** A peer opens the port within a second after it has learned of a token or an operator, so a closed one is tried again. */
+/**
+ * How a refused connection is retried. A peer opens the port up to a second after it has learned of a token or an
+ * operator.
+ */
 const OPENING = { withinMs: 2_000, everyMs: 100 }
 
 export type Caller = {
@@ -33,7 +39,7 @@ export type Caller = {
   readonly purpose: Purpose
   readonly address: string
   readonly socket: Socket
-  /** Its time is no longer limited. */
+  /** Marks the caller as admitted, which lifts the time limit of its connection. */
   admitted(): void
 }
 
@@ -113,14 +119,14 @@ function listening(server: Server, address: string, hasIpv4: boolean): Promise<v
   const [, kind, host = '', , port = ''] = address.split('/')
   return new Promise((resolve, reject) => {
     server.once('error', reject)
-    // Otherwise `::` takes the port of IPv4, too, which has a listener of its own.
+    // Without `ipv6Only`, `::` would also take the IPv4 port, which has its own listener.
     server.listen({ host, port: Number(port), ipv6Only: kind === 'ip6' && hasIpv4 }, resolve)
   })
 }
 
 export type Dial = {
   readonly privateKey: Uint8Array
-  /** `host:port`; the first that answers is used. */
+  /** The addresses to dial, as `host:port`. The first that answers is used. */
   readonly addresses: readonly string[]
   readonly purpose: Purpose
   readonly timeoutMs: number

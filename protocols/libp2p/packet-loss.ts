@@ -1,24 +1,27 @@
 /**
- * How many packets are lost on the way to other peers, as far as Linux's TCP knows: the part of the sent ones that it had to send again. A
- * ping tells nothing of this, because it travels over TCP too, and is only late.
+ * Estimates the packet loss to other peers as the fraction of packets that Linux's TCP retransmits. A ping cannot show
+ * loss, because it travels over TCP too, and only arrives late.
  *
- * `ss` reads these counts. It runs while somebody asks, at most every LOOK_MS. Where it is missing, nothing is known.
+ * The counts come from `ss`, which runs on demand, at most every LOOK_MS. Without `ss` the loss is unknown.
  */
 import { execFile } from 'node:child_process'
 import { isIP } from 'node:net'
 
 const LOOK_MS = 30_000
 const SS_MS = 5_000
-/** After this time a packet counts half, so an old trouble is forgotten. */
+/** The half-life of the packet counts, so that old losses are forgotten. */
 const HALF_MS = 10 * 60_000
-/** Fewer say little: one lost packet of 50 would be 2 %. An idle link sends as many in some minutes. */
+/**
+ * The fewest sent packets for which loss is reported, since one lost packet of 50 would already be 2 %. An idle link
+ * sends this many in a few minutes.
+ */
 const PACKETS_MIN = 200
 
-/** Of one socket since it was opened, or of all to one address lately. */
+/** The sent and retransmitted packets of one socket since it was opened, or recently of all sockets to one address. */
 export type Packets = { readonly sent: number; readonly again: number }
 export type SocketPackets = Packets & { readonly address: string }
 
-/** Writes what `ss` says of the sockets to these addresses. */
+/** Returns the output of `ss` for the sockets to these addresses. */
 type Read = (addresses: readonly string[]) => Promise<string>
 
 export class PacketLoss {
@@ -32,7 +35,7 @@ export class PacketLoss {
     this.#read = read
   }
 
-  /** 0 to 1; undefined while too little was sent to the address. */
+  /** Returns the packet loss to an address from 0 to 1, or undefined while too few packets were sent there. */
   to(address: string, nowMs = performance.now()): number | undefined {
     if (isIP(address) === 0) return undefined
     this.#asked.add(address)
@@ -77,13 +80,16 @@ export function* socketLines(text: string): Iterable<SocketLine> {
   }
 }
 
-/** By both ends. A socket that has sent no data yet has no counts. */
+/**
+ * Parses the output of `ss` into packet counts, keyed by both ends of each socket. Sockets that have sent no data are
+ * left out.
+ */
 export function socketsIn(text: string): Map<string, SocketPackets> {
   const sockets = new Map<string, SocketPackets>()
   for (const { address, countOf, here, port } of socketLines(text)) {
     const sent = countOf('data_segs_out:')
     if (sent === 0) continue
-    // The other end reports packets that came twice: those were late, not lost.
+    // Duplicates that the other end reports (DSACK) are subtracted, because those packets were late, not lost.
     const again = Math.max(0, countOf(String.raw`retrans:\d+/`) - countOf('dsack_dups:'))
     sockets.set(`${here} ${address} ${port}`, { address, sent, again })
   }
@@ -96,9 +102,9 @@ function packetsSince(
 ): SocketPackets[] {
   return [...now].map(([ends, { address, again, sent }]) => {
     const then = before.get(ends)
-    // Of another socket with the same ends.
+    // If the count has fallen, the earlier count belongs to another socket with the same ends.
     if (then === undefined || then.sent > sent) return { address, again, sent }
-    // A packet that came twice is noticed later.
+    // `again` may be negative, because a duplicate is reported later than its retransmission is counted.
     return { address, again: again - then.again, sent: sent - then.sent }
   })
 }
@@ -113,7 +119,7 @@ function addUp(
     const sum = sums.get(address) ?? { sent: 0, again: 0 }
     sums.set(address, { sent: sum.sent + sent, again: Math.max(0, sum.again + again) })
   }
-  // Of addresses that are not in use any more, less than one packet is left after some hours.
+  // An address is dropped once its count decays below one packet, which takes a few hours without traffic.
   for (const [address, { again, sent }] of links)
     if (sent * weight >= 1) add(address, sent * weight, again * weight)
   for (const { address, again, sent } of fresh) add(address, sent, again)

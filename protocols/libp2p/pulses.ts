@@ -9,7 +9,7 @@ import type { Channel, Transport } from '../transport.ts'
 
 type Options = {
   readonly transport: Pick<Transport, 'self' | 'send' | 'serve'>
-  /** Undefined where no socket can be opened. */
+  /** Opens a socket for pulses, or resolves to undefined if that is not possible. */
   readonly openSocket: (peer: PeerId) => Promise<Channel | undefined>
   readonly onPulse: (from: PeerId, frame: Uint8Array) => void
 }
@@ -17,7 +17,7 @@ type Socket = { channel?: Channel; isFull: boolean }
 
 export class Pulses {
   readonly #options: Options
-  /** Without a channel: it is being opened, or could not be. */
+  /** The pulse socket to each peer. An entry without a channel is still being opened, or could not be opened. */
   readonly #sockets = new Map<PeerId, Socket>()
 
   constructor(options: Options) {
@@ -34,7 +34,8 @@ export class Pulses {
       if (socket === undefined && this.#opens(peer)) void this.#open(peer)
       this.#options.transport.send(peer, PULSE, frame, { dial: false })
     } else if (!socket.isFull) socket.isFull = !socket.channel.send(frame)
-    // Else the kernel has not taken the last pulse yet: this one would be out of date when it is sent.
+    // A pulse for a full socket is dropped. The kernel has not accepted the previous pulse yet, so this pulse would be
+    // sent too late.
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
- * Asks peers whether they can dial this one, dials those that ask, and takes the relays that follow from the answers
+ * Asks peers whether they can dial this one, dials those that ask, and chooses relays from the answers
  * (protocols/reach/reachability.ts). A neighbour is asked when it connects, and then twice a day. Only admitted peers
- * can have an address dialled.
+ * can ask to be dialled.
  */
 import { hash } from 'node:crypto'
 import { everyOnBeat } from '../beat.ts'
@@ -22,17 +22,20 @@ import type { Gate } from './gate.ts'
 const UPDATE_MS = 500
 /** How often this peer looks whether its own addresses have changed. libp2p lists the network devices for that, which is slow. */
 const ADDRESSES_MS = 5_000
-/** After a connection, peers first exchange their addresses. */
+/** The delay before a newly connected peer is asked, because peers first exchange their addresses. */
 const FIRST_ASK_MS = 300
-/** NATs and firewalls rarely change without ending the connection, and an answer may take a handshake. */
+/**
+ * The interval at which a peer is asked again. NATs and firewalls rarely change without ending the connection, and an
+ * answer may take a handshake.
+ */
 const ASK_AGAIN_MS = 12 * 3_600_000
-/** Without a useful answer a peer is asked again after this, which doubles each time. */
+/** The first delay before a peer that gave no useful answer is asked again. The delay doubles each time. */
 const RETRY_MS = 2_000
-/** Up to this while this peer has no relay. */
+/** The longest retry delay while this peer has no relay. */
 const RETRY_MS_MAX = 5 * 60_000
 /** How long the result of a failed dial is reused for the same addresses. */
 const FAILED_DIAL_MS = 60_000
-/** For all addresses together: a NAT mostly does not answer at all. */
+/** The timeout for dialling back all of a peer's addresses. A NAT mostly does not answer at all. */
 const DIAL_BACK_MS = 3_000
 const ANSWER_MS = DIAL_BACK_MS + 3_000
 
@@ -95,7 +98,8 @@ export class Reachability {
         this.#answers.delete(peer)
       }
     if (nowMs - this.#addressesReadMs >= ADDRESSES_MS) this.#readAddresses(nowMs)
-    // A peer that could not relay when it was asked, up to half a day ago, may be able to now.
+    // After losing its last relay this peer asks everyone again, because a peer that could not relay up to half a day
+    // ago may be able to.
     if (this.#hadRelay && held.size === 0)
       for (const asked of this.#asked.values()) Object.assign(asked, { notBeforeMs: 0, failures: 0 })
     this.#hadRelay = held.size > 0
@@ -104,12 +108,15 @@ export class Reachability {
     this.#relays.want(chooseRelays(this.#answers, dialledByUs, held, (peer) => this.#rank(peer), metered))
   }
 
-  /** Differs from peer to peer, so that requests and relays are spread. */
+  /**
+   * Returns a sort key for a peer. Each peer computes a different order, which spreads requests and relays over the
+   * mesh.
+   */
   #rank(peer: PeerId): string {
     return hash('sha256', `${this.#transport.self} ${peer}`, 'hex')
   }
 
-  /** When the addresses have changed, all peers are due to be asked again. */
+  /** Returns this peer's addresses. If they have changed, all peers become due to be asked again. */
   #readAddresses(nowMs: number): string[] {
     const own = this.#ownAddresses().slice(0, ADDRESSES_MAX)
     if (String(own) !== this.#askedAddresses) for (const asked of this.#asked.values()) asked.notBeforeMs = 0
@@ -133,7 +140,10 @@ export class Reachability {
     })
   }
 
-  /** A dial may have failed only because a host was busy. Until it is tried again, this peer relays for no other. */
+  /**
+   * Returns the delay until a peer is asked again. A failed dial-back is retried early: a host may only have been busy,
+   * and meanwhile this peer relays for nobody.
+   */
   #pauseMs(asked: Asked, answer: ReachAnswer | undefined): number {
     if (answer?.dialled === true) return ASK_AGAIN_MS
     const firstMs = answer?.relays === true ? FAILED_DIAL_MS : RETRY_MS

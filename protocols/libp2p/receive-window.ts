@@ -26,23 +26,29 @@ type YamuxStream = Stream & {
 const WINDOW_UPDATE = 1
 
 /**
- * The most window that is granted, as time at the cap: enough for a round trip, and 6 % of the 5 s over which a cap has
- * to hold, if the sender uses all of it after a pause.
+ * The largest window, in ms of data at the cap. It is enough for a round trip. A sender that uses all of it after a
+ * pause adds 6 % to the 5 s over which a cap has to hold.
  */
 const WINDOW_MS = 300
-/** Granted at once. Each piece costs a frame each way, and timers are a millisecond late. */
+/**
+ * The window that one update grants, in ms of data at the cap. Each update costs a frame each way, and timers are a
+ * millisecond late.
+ */
 const PIECE_MS = 20
 const PIECE_BYTES_MIN = 4 * 1024
 
 /** The window of a stream with a cap. */
 type Granted = {
-  /** Granted before the cap began, and not used yet. */
+  /** The bytes of window that were granted before the cap began, and are not used yet. */
   uncounted: number
-  /** What the sender could still use at the last update. */
+  /** The window that the sender had left at the last update. */
   capacity: number
 }
 
-/** Returns a function that lifts the limit, for a stream whose data is discarded from then on. */
+/**
+ * Applies the caps to a stream's receive window. Returns a function that lifts the limit, for a stream whose data is
+ * discarded from then on.
+ */
 export function limitWindow(stream: Stream, pace: Pace): () => void {
   const yamux = stream as YamuxStream
   const updateAll = yamux.sendWindowUpdate.bind(yamux)
@@ -51,7 +57,7 @@ export function limitWindow(stream: Stream, pace: Pace): () => void {
 
   const update = (): void => {
     waiting = false
-    // There is no frame handler yet, or the stream is closed.
+    // No window is granted before there is a frame handler, or after the stream has closed.
     if (yamux.readStatus === 'paused' || yamux.status !== 'open') return
     const bytesPerMs = yamux.readStatus === 'readable' ? pace.readingBytesPerMs : Infinity
     if (bytesPerMs === Infinity) {

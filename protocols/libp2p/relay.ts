@@ -18,14 +18,14 @@ import { override } from './overrides.ts'
 /** How long a relay keeps a slot that is not renewed. */
 const SLOT_MS = 3_600_000
 /**
- * A slot is renewed after this long, by this peer's clock. libp2p goes by the end that the relay reports, and renews
+ * A slot is renewed after this long, by this peer's clock. libp2p goes by the expiry that the relay reports, and renews
  * too late when the relay's clock is ahead. It is well before SLOT_MS, so that a renewal may fail.
  */
 const RENEW_MS = 25 * 60_000
 assert(RENEW_MS < SLOT_MS / 2)
-/** In seconds since 1970. libp2p does not renew a slot with this end by itself. */
+/** An expiry in the far future, in seconds since 1970, so that libp2p does not renew the slot by itself. */
 const NEVER = BigInt(Number.MAX_SAFE_INTEGER)
-/** A slot that was refused or lost is requested again after this. */
+/** A slot that was refused or lost is requested again after this delay. */
 const RETRY_MS = 5_000
 
 export const relayServer = circuitRelayServer({
@@ -41,7 +41,8 @@ export const relayServer = circuitRelayServer({
 })
 
 /**
- * libp2p's reservation store: requests a slot when there is none or its end is near, and drops it with its connection.
+ * libp2p's reservation store. It requests a slot if there is none or the slot is about to expire, and drops a slot with
+ * its connection.
  */
 type Slots = {
   addRelay(peer: Libp2pPeerId, type: 'configured'): Promise<unknown>
@@ -51,7 +52,7 @@ type Slots = {
 
 export type RelayTransport = {
   readonly transport: (components: CircuitRelayTransportComponents) => Transport
-  /** Undefined before libp2p is created. */
+  /** Returns the reservation store, or undefined before libp2p is created. */
   readonly slots: () => Slots | undefined
 }
 
@@ -74,8 +75,8 @@ export function relayTransport(): RelayTransport {
 }
 
 /**
- * libp2p tags a relay until the reported end of the slot, and throws when the relay's clock is behind and that end has
- * passed.
+ * Gives peer tags a fixed TTL. libp2p tags a relay until the slot's reported expiry, and throws if that has passed
+ * because the relay's clock is behind.
  */
 const withTagTtl = (peerStore: PeerStore): PeerStore =>
   override(peerStore, {
@@ -140,7 +141,7 @@ export class Relays {
     return this.#wanted.filter((peer) => this.#has(peer))
   }
 
-  /** This peer's addresses through its relays, made from the addresses at which it dialled them. */
+  /** Returns this peer's addresses through its relays, made from the addresses at which it dialled them. */
   addresses(self: PeerId): string[] {
     return this.held().flatMap((peer) => {
       const connection = this.#connectionsTo(peer).find(

@@ -22,7 +22,7 @@ type Pending = { done: Done<Uint8Array>; timer: NodeJS.Timeout; queued: QueuedFr
 export class RequestCounts {
   readonly #counts = new Map<PeerId, number>()
 
-  /** False when the peer has REQUESTS_PER_PEER_MAX in progress. */
+  /** Counts a request, or returns false if the peer already has REQUESTS_PER_PEER_MAX in progress. */
   add(peer: PeerId): boolean {
     const count = this.#counts.get(peer) ?? 0
     if (count >= REQUESTS_PER_PEER_MAX) return false
@@ -80,7 +80,8 @@ export class Requester {
     const head = Buffer.alloc(ID_BYTES)
     head.writeUInt32BE(id)
     const timer = setTimeout(() => this.#timeOut(id, moreMs), timeoutMs)
-    // Added before it is sent: if the stream cannot be opened, all pending requests fail.
+    // The request is registered before it is sent, so that it fails with all pending requests if the stream cannot be
+    // opened.
     const pending = {
       done,
       timer,
@@ -139,7 +140,7 @@ export class Requester {
 
   #end(id: number, outcome: Outcome<Uint8Array>): void {
     const pending = this.#pending.get(id)
-    if (pending === undefined) return // Answered after its timeout.
+    if (pending === undefined) return // The answer came after the request's timeout.
     clearTimeout(pending.timer)
     this.#pending.delete(id)
     this.#counts.remove(this.#peer)
@@ -147,7 +148,7 @@ export class Requester {
   }
 
   #fail(failure: Failure): void {
-    // A copy of the ids: a handler may send a new request at once, which must not fail.
+    // The ids are copied, because a handler may send a new request at once, which must not fail.
     const ids = [...this.#pending.keys()]
     for (const id of ids) this.#end(id, failed(failure))
   }

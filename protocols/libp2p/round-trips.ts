@@ -17,20 +17,20 @@ import {
   sent,
 } from '../keep-alive.ts'
 
-/** A slow link that is full of bulk may delay a ping for seconds. */
+/** The timeout of a ping. A slow link that is full of bulk data may delay a ping for seconds. */
 const ANSWER_MS = 5_000
 const LOST_PINGS_MAX = 2
-/** Any other failure is an answer, or happened at this end. */
+/** The failures that count as a lost ping. Any other failure is an answer of the peer, or happened at this end. */
 const LOST = new Set<string>(['TIMEOUT', 'PEER_UNREACHABLE'])
-/** The weight of a new sample, as in TCP. */
+/** The weight of a new sample in the smoothed round-trip time, as in TCP. */
 const GAIN = 1 / 8
-/** The weight of a sample that is the first for a minute. */
+/** The larger weight of a sample that follows a minute without samples. */
 const RARE = { afterMs: 60_000, gain: 1 / 2 }
 
 /** Sends a request to a connected peer that it answers at once. */
 export type SendPing = (peer: PeerId, timeoutMs: number, done: Done<unknown>) => void
 
-/** One ping, and the quickest since the peer is connected. */
+/** The round-trip time of one ping, and the shortest since the peer connected. */
 export type RoundTrip = { readonly rttMs: number; readonly minRttMs: number }
 
 type Keeping = {
@@ -82,18 +82,21 @@ export class RoundTrips {
     return measured !== undefined && isExpiring(measured, () => this.#keeping.needOf(peer), performance.now())
   }
 
-  /** A peer has dialled again, so the older connection may be dead. What arrives on the new one proves nothing. */
+  /**
+   * Forces a ping to a peer that has dialled again, because the older connection may be dead. Traffic on the new
+   * connection proves nothing about that.
+   */
   check(peer: PeerId): void {
     const measured = this.#measured.get(peer)
     if (measured !== undefined) measured.isDoubted = true
   }
 
-  /** The quickest since the peer is connected. */
+  /** Returns the shortest round trip since the peer connected. */
   minRttMs(peer: PeerId): number | undefined {
     return this.#measured.get(peer)?.minRttMs
   }
 
-  /** Measures now; undefined when there is no answer. */
+  /** Measures a round trip at once. Resolves to undefined if there is no answer. */
   async ping(peer: PeerId): Promise<RoundTrip | undefined> {
     const measured = this.#measured.get(peer)
     if (measured === undefined || this.#connections.control(peer) === undefined) return undefined

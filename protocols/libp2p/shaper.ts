@@ -1,7 +1,7 @@
 /**
- * When bytes of bulk may be sent and read: by the operator's caps, the limits of single channels
- * (docs/internals/decisions/0015-rates.md), and the pacing of bulk-pacer.ts. Channels that have to wait take turns, with one
- * timer for all.
+ * Decides when bulk data may be sent and read, from the operator's caps, the limits of single channels
+ * (docs/internals/decisions/0015-rates.md), and the pacing of bulk-pacer.ts. Channels that have to wait take turns,
+ * with one timer for all.
  *
  * Raft messages, telemetry and requests do not pass here: they are sent at once.
  */
@@ -10,12 +10,15 @@ import { type Bucket, quantum, readyMs, slowest, take } from '../rate/bucket.ts'
 import { type ActiveCap, type Cap, downBuckets, replaceCaps, upBuckets } from '../rate/caps.ts'
 import { noteBulk } from '../engine-flags.ts'
 
-/** All bulk between this peer and another. */
+/** All bulk traffic between this peer and one other peer. */
 export type Flow = {
-  /** What bulk-pacer.ts allows to be sent. */
+  /** The token buckets with which bulk-pacer.ts limits sending. */
   pacing: readonly Bucket[]
   openChannels: number
-  /** This many open channels have several lanes, or test the link's speed. They limit their queue themselves. */
+  /**
+   * The number of open channels that have several lanes or test the link's speed. Such channels limit their queue
+   * themselves.
+   */
   unpacedChannels: number
   sentMs: number
   sentBytes: number
@@ -23,28 +26,31 @@ export type Flow = {
   readBytes: number
 }
 
-/** After such a pause a flow has ended. */
+/** A flow counts as ended after being idle for this long. */
 export const FLOW_PAUSE_MS = 1_000
 /**
- * By how much a channel that waited may make up for a late timer, as busy hosts have them. More at once would fill a
- * queue.
+ * The most timer delay that a waiting channel may make up for, since timers are late on busy hosts. A larger burst
+ * would fill a queue.
  */
 const LATE_MS_MAX = 40
-/** A request for chunks fits into one packet, and does not count as bulk. */
+/** Writes and reads up to this size do not start a bulk flow. A request for chunks fits into one such packet. */
 const PACKET_BYTES = 1_400
 
 export class Shaper {
   readonly #flows = new Map<PeerId, Flow>()
   #onFlow: (peer: PeerId, flow: Flow) => void = () => {}
   #caps: readonly ActiveCap[] = []
-  /** In the order of their turns. */
+  /** The callbacks of the waiting channels with their buckets, in the order of their turns. */
   readonly #waiting = new Map<() => void, readonly Bucket[]>()
   #timer: NodeJS.Timeout | undefined
   #closed = false
-  /** Grows when the buckets of any peer change. */
+  /** A counter that rises when the buckets of any peer change. */
   version = 0
 
-  /** Called when bulk begins to flow to or from a peer, also after a pause of FLOW_PAUSE_MS. */
+  /**
+   * Sets the handler that is called when bulk data begins to flow to or from a peer, also after a pause of
+   * FLOW_PAUSE_MS.
+   */
   onFlow(handler: (peer: PeerId, flow: Flow) => void): void {
     this.#onFlow = handler
   }
@@ -66,7 +72,7 @@ export class Shaper {
     return flow
   }
 
-  /** Peers with which channels are open. */
+  /** Returns the peers with which channels are open. */
   partners(): PeerId[] {
     return Array.from(this.#flows.keys()).filter((peer) => this.flow(peer).openChannels > 0)
   }
@@ -75,7 +81,7 @@ export class Shaper {
     this.#flows.delete(peer)
   }
 
-  /** Bytes are about to be sent, or were read. */
+  /** Records that bytes are about to be sent or were read, and reports the flow if it is new. */
   recordFlow(peer: PeerId, flow: Flow, direction: 'sentMs' | 'readMs'): void {
     const nowMs = performance.now()
     const isNew = nowMs > flow[direction] + FLOW_PAUSE_MS
@@ -83,7 +89,7 @@ export class Shaper {
     if (isNew) this.#onFlow(peer, flow)
   }
 
-  /** Limits all that is sent to this peer. */
+  /** Sets the pacing buckets for all bulk data that is sent to a peer. */
   pace(peer: PeerId, buckets: readonly Bucket[]): void {
     const flow = this.flow(peer)
     if (flow.pacing === buckets) return
@@ -91,16 +97,16 @@ export class Shaper {
     this.version++
   }
 
-  /** Replaces the caps; one of the same name as before keeps its debt. */
+  /** Replaces the bandwidth caps. A cap with an unchanged name keeps the debt of its token bucket. */
   shape(caps: readonly Cap[]): void {
     this.#caps = replaceCaps(this.#caps, caps, performance.now())
     this.version++
-    // Channels may have waited for a cap that is gone.
+    // All waiting channels are woken, because they may be waiting for a cap that is gone.
     for (const run of this.#waiting.keys()) this.#waiting.set(run, [])
     this.#arm()
   }
 
-  /** For one more channel to this peer. */
+  /** Returns the rate limiter for a new channel to a peer. */
   channelPace(peer: PeerId): Pace {
     return new Pace(this, peer)
   }
@@ -109,7 +115,7 @@ export class Shaper {
     return { up: upBuckets(this.#caps, peer), down: downBuckets(this.#caps, peer) }
   }
 
-  /** Calls `run` once all of these allow more; never before this returns. */
+  /** Calls `run` once all the buckets allow more data, and never synchronously. */
   wait(buckets: readonly Bucket[], run: () => void): void {
     if (this.#closed) return
     this.#waiting.set(run, buckets)
@@ -138,10 +144,10 @@ export class Shaper {
   }
 
   #runReady(): void {
-    // A copy: a channel that has to wait again does so behind the others.
+    // The queue is copied, so that a channel that has to wait again goes behind the other channels.
     const turn = Array.from(this.#waiting)
     for (const [run, buckets] of turn) {
-      // Checked for each, as the one before may have used up a shared bucket.
+      // Each channel's buckets are checked in its turn, because the previous channel may have used up a shared bucket.
       if (readyMs(buckets) > performance.now() || !this.#waiting.delete(run)) continue
       run()
     }
@@ -149,10 +155,10 @@ export class Shaper {
   }
 }
 
-/** What a channel on a socket needs of its pace. */
+/** The methods of `Pace` that a channel on a socket needs. */
 export type SocketPace = Pick<Pace, 'take' | 'whenWritable' | 'read' | 'limitReading' | 'close'>
 
-/** For channels that do not carry bulk. */
+/** A pace without limits, for channels that do not carry bulk data. */
 export const NO_PACE: SocketPace = {
   take: (bytes) => bytes,
   whenWritable: (run) => run(),
@@ -161,7 +167,7 @@ export const NO_PACE: SocketPace = {
   close() {},
 }
 
-/** What one channel asks before it writes, and reports when it has read. */
+/** The rate limiter of one channel. The channel asks it before writing, and reports to it after reading. */
 export class Pace {
   readonly #shaper: Shaper
   readonly #peer: PeerId
@@ -173,7 +179,7 @@ export class Pace {
   #up: readonly Bucket[] = []
   #down: readonly Bucket[] = []
   readonly #waits = new Set<() => void>()
-  /** The next write had to wait. */
+  /** Whether the next write has had to wait for its buckets. */
   #hasWaited = false
   #closed = false
 
@@ -184,19 +190,19 @@ export class Pace {
     this.#flow.openChannels++
   }
 
-  /** Limits what is written by this bucket as well. */
+  /** Adds a token bucket that limits this channel's writes. */
   limitWriting(each: Bucket): void {
     this.#ownWriting.push(each)
     this.#version = -1
   }
 
-  /** Limits what is read by this bucket as well. */
+  /** Adds a token bucket that limits this channel's reads. */
   limitReading(each: Bucket): void {
     this.#ownReading.push(each)
     this.#version = -1
   }
 
-  /** How many of these bytes may be written now; 0: none, see `whenWritable`. */
+  /** Takes tokens for a write, and returns how many of the bytes may be written. After 0, wait with `whenWritable`. */
   take(bytes: number): number {
     if (bytes > PACKET_BYTES) this.#shaper.recordFlow(this.#peer, this.#flow, 'sentMs')
     this.#refresh()
@@ -204,7 +210,8 @@ export class Pace {
     const ready = readyMs(this.#up)
     if (ready > nowMs) return 0
     const allowed = Math.min(bytes, quantum(this.#up))
-    // After a wait it counts from when it was allowed: a late timer must not make the channel slower.
+    // After a wait the write counts from the time at which it became allowed, so that a late timer does not slow the
+    // channel.
     take(this.#up, allowed, this.#hasWaited ? Math.max(ready, nowMs - LATE_MS_MAX) : nowMs)
     this.#hasWaited = false
     this.#flow.sentBytes += allowed
@@ -218,7 +225,7 @@ export class Pace {
     this.#shaper.wait(this.#up, run)
   }
 
-  /** What may be read in the long run; Infinity without a limit. */
+  /** The sustained rate at which the channel may read, or Infinity without a limit. */
   get readingBytesPerMs(): number {
     this.#refresh()
     return slowest(this.#down)
@@ -231,13 +238,16 @@ export class Pace {
     if (bytes > PACKET_BYTES) this.#shaper.recordFlow(this.#peer, this.#flow, 'readMs')
   }
 
-  /** Counts what was read. False: read no more until `run` is called. */
+  /** Counts bytes that were read. Returns false if the caller must stop reading until `run` is called. */
   read(bytes: number, run: () => void): boolean {
     this.countRead(bytes)
     return this.admit(bytes, run)
   }
 
-  /** Takes what was received, or what the sender is allowed to send. False: no more until `run` is called. */
+  /**
+   * Takes tokens for bytes that were received, or granted to the sender. Returns false if the caller must stop until
+   * `run` is called.
+   */
   admit(bytes: number, run: () => void): boolean {
     this.#refresh()
     if (this.#down.length === 0) return true
@@ -250,7 +260,8 @@ export class Pace {
   }
 
   close(): void {
-    // The pacer stops with the last channel. The next one has to start it again, however soon it follows.
+    // The pacer stops with the last channel. The times are reset so that the next channel starts it again, however soon
+    // it follows.
     if (!this.#closed && --this.#flow.openChannels === 0) this.#flow.sentMs = this.#flow.readMs = -Infinity
     this.#closed = true
     for (const run of this.#waits) this.#shaper.forget(run)

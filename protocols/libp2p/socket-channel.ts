@@ -14,15 +14,15 @@ import { countAs } from './meter.ts'
 import type { SocketPace } from './shaper.ts'
 
 /**
- * Buffered beyond what the kernel takes: four chunks, so that the socket does not run dry while more are read from
- * disk.
+ * The most bytes that are buffered beyond what the kernel accepts: four chunks, so that the socket does not run dry
+ * while more are read from disk.
  */
 export const AHEAD_BYTES_MAX = 1024 * 1024
 /** How long the last frames may take to be sent after `close`. */
 export const CLOSE_MS = 30_000
 /**
- * One TLS record. The head of a frame fills one up with the first of its payload, and the rest is written without a
- * copy.
+ * The size of one TLS record. A frame's head and the start of its payload are copied into one record, and the rest is
+ * written without a copy.
  */
 const RECORD_BYTES = 16 * 1024
 const EMPTY = new Uint8Array(0)
@@ -35,7 +35,7 @@ export class Inlet {
   #sink: ((bytes: Uint8Array) => void) | undefined
   #early: Uint8Array[] = []
 
-  /** False: read no more for now. */
+  /** Passes received bytes on. Returns false if the socket should stop reading, because there is no sink yet. */
   push(bytes: Uint8Array): boolean {
     if (this.#sink === undefined) this.#early.push(new Uint8Array(bytes))
     else this.#sink(bytes)
@@ -53,8 +53,9 @@ export class Inlet {
 }
 
 /**
- * `inlet`: for a socket that reads into one buffer; other sockets emit 'data'. `aheadBytesMax`: buffered beyond what
- * the kernel takes before `send` returns false. Long: one socket, whose callbacks share its state.
+ * Creates a channel on a socket. `inlet` is for a socket that reads into one buffer, while other sockets emit 'data'.
+ * `send` returns false once `aheadBytesMax` bytes wait for the kernel. Long: one socket, whose callbacks share its
+ * state.
  */
 export function channelOnSocket(
   socket: TLSSocket,
@@ -70,7 +71,7 @@ export function channelOnSocket(
   let sent = 0
   let received = 0
   const waiting: Uint8Array[] = []
-  /** How much of the first buffer is written. */
+  /** The number of bytes of the first waiting buffer that are already written. */
   let at = 0
   let waitingBytes = 0
   let writing = false
@@ -100,7 +101,7 @@ export function channelOnSocket(
     waitingBytes += bytes.length
   }
   const pump = (): void => {
-    // Not writable once the other side has closed.
+    // The socket is not writable once the other side has closed.
     const next = socket.writable ? waiting[0] : undefined
     if (next === undefined) {
       writing = false
@@ -131,7 +132,7 @@ export function channelOnSocket(
   const end = (): void => {
     if (closed) return
     closed = true
-    // In a microtask, so that a handler that is added in the same turn as `close` is called, too.
+    // The handlers run in a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => closeHandlers.splice(0).forEach((handler) => handler()))
     // The rest of the data is discarded: the end of the socket is only seen once everything before it is read.
     if (frameHandler === undefined) flow(() => {})
@@ -140,7 +141,10 @@ export function channelOnSocket(
     const timer = setTimeout(() => socket.destroy(), CLOSE_MS).unref()
     socket.once('close', () => clearTimeout(timer))
   }
-  /** Frames that arrived before the socket closed are delivered first, once there is a handler. */
+  /**
+   * Handles the end of the socket. Frames that arrived before the socket closed are delivered first, once there is a
+   * handler.
+   */
   const ended = (): void => {
     if (frameHandler === undefined && inlet?.hasEarly === true) return
     end()

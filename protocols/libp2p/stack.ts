@@ -10,19 +10,25 @@ import { tlsWithFewRecords } from './encrypter.ts'
 const WINDOW_BYTES_MAX = IN_FLIGHT_BYTES_MAX
 /** A paused reader still receives its whole window: yamux aborts the stream if its buffer is smaller, as by default. */
 const READ_BUFFER_BYTES_MAX = WINDOW_BYTES_MAX + 4 * FRAME_BYTES_MAX
-/** Only reached by a writer that ignores back-pressure: a full queue of the largest frames. */
+/** The largest write buffer, a full queue of the largest frames. Only a writer that ignores back-pressure reaches it. */
 const WRITE_BUFFER_BYTES_MAX = 128 * FRAME_BYTES_MAX
-/** One address of several may not answer, and the others must get their turn within the timeout. */
+/**
+ * The timeout for dialling one address. If that address does not answer, the remaining addresses must still get their
+ * turn.
+ */
 const ADDRESS_DIAL_MS_MAX = 3_000
 
-/** round-trips.ts pings one connection of each peer. Yamux pings all, so that a second one is not closed under its streams. */
+/**
+ * The interval of yamux's keep-alive. round-trips.ts pings only one connection of each peer, so yamux keeps a second
+ * connection from being closed as inactive while it has streams.
+ */
 const SPARE_PING_MS = 1_800_000
 export const TCP = {
   inboundSocketInactivityTimeout: 2 * SPARE_PING_MS,
   outboundSocketInactivityTimeout: 2 * SPARE_PING_MS,
 }
 
-/** libp2p logs every frame, and formatting that costs more than handling the frame. */
+/** A logger that does nothing. libp2p logs every frame, and formatting that costs more than handling the frame. */
 const silent: Logger = Object.assign(() => {}, {
   error: () => {},
   trace: () => {},
@@ -45,7 +51,7 @@ export const stack = {
       },
     }),
   ],
-  // Its pings wait behind bulk, so that it would drop busy connections; round-trips.ts pings instead.
+  // The monitor's pings wait behind bulk data, so it would drop busy connections. round-trips.ts pings instead.
   connectionMonitor: { enabled: false },
 } satisfies Libp2pOptions
 

@@ -10,7 +10,7 @@ import { BULK_TICKET_MS, BULK_TICKETS_MAX } from '../limits.ts'
 
 export type Ticket = {
   readonly peer: PeerId
-  /** Takes the socket. */
+  /** Receives the socket that was opened with this ticket. */
   readonly opened: (socket: TLSSocket, ticket: Ticket) => void
   readonly identity: string
   readonly key: Uint8Array
@@ -19,14 +19,14 @@ export type Ticket = {
 
 export class Tickets {
   readonly #nowMs: () => number
-  /** In the order in which they expire. */
+  /** The unused tickets by identity, in the order in which they expire. */
   readonly #issued = new Map<string, Ticket>()
 
   constructor(nowMs: () => number = () => performance.now()) {
     this.#nowMs = nowMs
   }
 
-  /** Undefined when the peer has too many that are not used. */
+  /** Issues a ticket, or returns undefined if the peer has too many unused tickets. */
   issue(peer: PeerId, opened: Ticket['opened']): Ticket | undefined {
     const nowMs = this.#nowMs()
     let own = 0
@@ -42,14 +42,14 @@ export class Tickets {
     return ticket
   }
 
-  /** Returns a valid ticket, once. */
+  /** Removes a ticket, and returns it unless it has expired. */
   take(identity: string): Ticket | undefined {
     const ticket = this.#issued.get(identity)
     this.#issued.delete(identity)
     return ticket !== undefined && ticket.untilMs > this.#nowMs() ? ticket : undefined
   }
 
-  /** Makes the tickets of a peer invalid that is no longer admitted. */
+  /** Invalidates the tickets of a peer that is no longer admitted. */
   forget(peer: PeerId): void {
     for (const ticket of this.#issued.values()) if (ticket.peer === peer) this.#issued.delete(ticket.identity)
   }

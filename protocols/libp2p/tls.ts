@@ -17,7 +17,7 @@ import { type Certificate, issueCertificate, verifyCertificate } from './certifi
 export type Components = Parameters<ReturnType<typeof libp2pTls>>[0]
 
 const PROTOCOL = '/tls/1.0.0'
-/** ALPN: the muxer is not negotiated in the handshake. */
+/** The ALPN value that says that no muxer is negotiated in the handshake. */
 const NO_MUXER = 'libp2p'
 
 export const tls =
@@ -63,7 +63,7 @@ export const tls =
     }
   }
 
-/** The id of the remote peer, once the handshake has proved it. The socket is destroyed when that fails. */
+/** Resolves to the id of the remote peer, once the handshake has proved it. The socket is destroyed when that fails. */
 function proven(
   socket: TLSSocket,
   expected: PeerId | undefined,

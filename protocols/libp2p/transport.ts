@@ -57,9 +57,9 @@ type Options = {
   readonly lookUp: (peer: PeerId, timeoutMs: number) => Promise<readonly string[]>
   readonly sockets: BulkSockets
   readonly shaper: Shaper
-  /** Addresses of this peer through its relays. */
+  /** Returns the addresses of this peer through its relays. */
   readonly relayed: () => string[]
-  /** Whether this peer has a slot at that one. */
+  /** Whether this peer has a relay reservation at the given peer. */
   readonly isRelay: (peer: PeerId) => boolean
   /** Whether bulk is slowed down before it fills a queue. */
   readonly pacesBulk: boolean
@@ -80,9 +80,9 @@ export class Libp2pTransport implements Transport {
   readonly #shaper: Shaper
   readonly #pacer: BulkPacer
   readonly #requests = { sent: new RequestCounts(), answering: new RequestCounts() }
-  /** Pings are counted apart: many other requests must not make them fail. */
+  /** Pings have their own limit, so that many other requests cannot make them fail. */
   readonly #pings = { sent: new RequestCounts(), answering: new RequestCounts() }
-  /** Both by peer and protocol. */
+  /** The keys of `#streams` and `#requesters` are a peer and a protocol. */
   readonly #streams = new Map<string, MessageStream>()
   readonly #requesters = new Map<string, Requester>()
   readonly #watchers: Parameters<Transport['watch']>[0][] = []
@@ -315,7 +315,7 @@ export class Libp2pTransport implements Transport {
     return [...this.ownAddresses(), ...this.#relayed()]
   }
 
-  /** The addresses on which this peer listens, without those through relays. */
+  /** Returns the addresses on which this peer listens, without those through relays. */
   ownAddresses(): string[] {
     return this.#libp2p
       .getMultiaddrs()
@@ -379,7 +379,7 @@ export class Libp2pTransport implements Transport {
     return (await this.#openSocket(to, protocol)) ?? this.#openStream(to, protocol)
   }
 
-  /** Undefined where no bulk socket can be opened: the channel then uses a stream. */
+  /** Opens a channel on a bulk socket. Returns undefined if no socket can be opened, and the caller then uses a stream. */
   async #openSocket(to: PeerId, protocol: string): Promise<Outcome<Channel> | undefined> {
     const isPulses = protocol === PULSE
     if (!this.#sockets.mayTry(to)) return undefined
@@ -491,7 +491,7 @@ export class Libp2pTransport implements Transport {
     if (!this.#closed) for (const handler of this.#watchers) handler(peer, up, isUnused)
   }
 
-  /** Closes everything with a peer. */
+  /** Closes all streams, connections and sockets with a peer. */
   #part(peer: PeerId, why: string): void {
     for (const [key, stream] of this.#streams)
       if (key.startsWith(`${peer} `) && this.#streams.delete(key)) stream.abort('not allowed')
@@ -526,8 +526,8 @@ const newStream = (connection: Connection, protocol: string): Promise<Stream> =>
   })
 
 /**
- * The address or name of the other end of a TCP connection. A name may resolve to another host: that one does not have
- * the key, so a stream is used instead.
+ * Returns the address or DNS name of the other end of a TCP connection. A name may resolve to another host, which lacks
+ * the key of a bulk socket, so a stream is then used instead.
  */
 const hostOf = ({ remoteAddr }: Connection): string | undefined =>
   /^\/(?:ip|dns)[46]?\/([^/]+)\/tcp\/\d+/.exec(remoteAddr.toString())?.[1]
