@@ -1,7 +1,7 @@
 /**
- * Port: what a peer writes for the people who run it; and its one adapter, pino. JSON lines on stderr; under journald
- * each line begins with its syslog priority, which journald takes off. Fields named like
- * secrets are redacted, and control characters are escaped.
+ * The port for a peer's log, and its only adapter, which uses pino. It writes JSON lines to stderr. Under journald each
+ * line begins with its syslog priority, which journald strips. Fields named like secrets are redacted, and control
+ * characters are escaped.
  */
 import { fstatSync, writeSync } from 'node:fs'
 import { pino } from 'pino'
@@ -13,10 +13,13 @@ export type Level = 'debug' | 'info' | 'warn' | 'error'
 
 export type Log = { readonly [L in Level]: (fields: Fields, text: string) => void }
 
-/** Priorities of syslog(3). */
+/** Maps pino's levels to the priorities of syslog(3). */
 const PRIORITY: Readonly<Record<number, number>> = { 20: 7, 30: 6, 40: 4, 50: 3 }
 const STDERR = 2
-/** A reader that is this far behind loses lines: a peer never waits for its log. */
+/**
+ * The number of failed writes to a full pipe after which a line is dropped. A peer never waits for the reader of its
+ * log.
+ */
 const WRITE_TRIES = 5
 
 export function openLog(
@@ -25,7 +28,7 @@ export function openLog(
   write: (line: string) => void = lineWriter((bytes, at) => writeSync(STDERR, bytes, at)),
 ): Log {
   const destination = {
-    // pino's own way to tell a destination the level of the line.
+    // This symbol makes pino set `lastLevel` to the level of each line.
     [Symbol.for('pino.metadata')]: true,
     lastLevel: 30,
     write(line: string): void {
@@ -50,7 +53,10 @@ export function openLog(
 /** A log that says nothing, for tests and for commands that run no peer. */
 export const silentLog: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
 
-/** JOURNAL_STREAM names the device and inode of journald's socket; a stderr that was redirected is another. */
+/**
+ * Returns whether stderr goes to journald. JOURNAL_STREAM names the device and inode of journald's socket, which a
+ * redirected stderr does not match.
+ */
 function underJournal(stream: string | undefined): boolean {
   if (stream === undefined) return false
   try {
@@ -67,7 +73,7 @@ function underJournal(stream: string | undefined): boolean {
  * @param write Writes bytes from `at` on and returns how many it wrote; throws EAGAIN while the pipe is full.
  */
 export function lineWriter(write: (bytes: Uint8Array, at: number) => number): (line: string) => void {
-  /** The last line was written in part. */
+  /** Whether the previous line was only partly written, so that the next line must start with a line feed. */
   let torn = false
   return (line) => {
     const bytes = Buffer.from(torn ? `\n${line}` : line)

@@ -10,7 +10,10 @@
 import { createHistogram } from 'node:perf_hooks'
 import { endingOnBeat } from '../../protocols/beat.ts'
 
-/** A process that is stopped, or gets no CPU, while it waits for events shows only by a late timer. Such a delay is this exact. */
+/**
+ * The interval of the probe timer. If the process is stopped or gets no CPU while it waits for events, only a late
+ * timer shows that. Such delays are measured with this resolution.
+ */
 const PROBE_MS = 250
 const MINUTE_MS = 60_000
 const MINUTES_KEPT = 5
@@ -31,7 +34,7 @@ export class LoopDelays {
     this.#setProbe()
   }
 
-  /** The delays since the last call, in seconds. */
+  /** Returns the delays since the last call, in seconds. */
   take(): { mean: number; p99: number; max: number } {
     this.#endPeriod()
     const delays = this.#sinceTaken
@@ -41,7 +44,10 @@ export class LoopDelays {
     return taken
   }
 
-  /** The longest delay of this minute and the five before. Unlike the result of `take`, it is the same for each reader. */
+  /**
+   * Returns the longest delay of this minute and the five before. Unlike the result of `take`, it is the same for each
+   * reader.
+   */
   longestSeconds(): number {
     return Math.max(this.#thisMinuteMs, ...this.#pastMinutesMs) / 1_000
   }
@@ -82,5 +88,5 @@ export class LoopDelays {
   }
 }
 
-/** The time for which the event loop has not waited for events, since the start of the process. */
+/** Returns the total time for which the event loop has been busy since the process started. */
 const busyMs = (): number => performance.now() - performance.nodeTiming.idleTime

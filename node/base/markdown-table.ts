@@ -2,7 +2,10 @@
 
 export type Cell = { readonly text: string; readonly line: number; readonly column: number }
 
-/** Undefined if the text has no line of dashes below or above a row with bars. Text around the table is left out. */
+/**
+ * Returns the cells of the first table in a text, and ignores the text around it. Returns undefined if no line of
+ * dashes is next to a row with bars.
+ */
 export function markdownRows(text: string): Cell[][] | undefined {
   const lines = text.split('\n')
   const hasBars = (at: number): boolean => lines[at]?.includes('|') === true
@@ -36,7 +39,7 @@ function cellsOf(line: string, number: number): Cell[] {
     })
 }
 
-/** Without emphasis, code marks, the address of a link, and escapes. */
+/** Strips emphasis, code marks, link addresses and escapes from a cell's text. */
 function plain(text: string): string {
   const linked = /^\[([^\]]*)\]\([^)]*\)$/.exec(text)?.[1]
   const marked = /^(\*{1,3}|_{1,3}|`)(.+)\1$/.exec(text)?.[2]
@@ -47,5 +50,5 @@ function plain(text: string): string {
     .replaceAll(/\\([|*_#[\]<>-])/g, '$1')
 }
 
-/** A name with the address of its link. */
+/** The longest cell whose markup is unwrapped. It is enough for a name with the address of its link. */
 const MARKED_LENGTH_MAX = 2_048

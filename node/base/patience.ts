@@ -1,7 +1,7 @@
 /**
- * Requests that wait for a peer that is slow, but answers. While a request is open, the peer is asked now and then for a sign of life. The
- * timeout of the request then bounds the peer's silence, and SLOW_ANSWER_MS the whole wait.
- * So a request to a dead peer still fails after its own timeout.
+ * Extends the timeout of requests to a peer that is slow but alive. While a request is open, the peer is probed
+ * periodically. The request's timeout then bounds the peer's silence, and SLOW_ANSWER_MS bounds the whole wait. So a
+ * request to a dead peer still fails after its own timeout.
  */
 import { ASK, ask } from '../../protocols/ask/messages.ts'
 import type { Clock } from '../../protocols/clock.ts'
@@ -10,11 +10,14 @@ import { SLOW_ANSWER_MS } from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 
-/** Longer than the round trips of usual links, so that most requests cause no probe. */
+/** The interval between probes. It is longer than the round trip of usual links, so that most requests cause no probe. */
 const PROBE_MS = 700
-/** Every version refuses at once a question that it does not know. */
+/** The probe is an unknown request, because every release refuses such a request at once. */
 const PROBE = ask.encode({ method: 'alive', params: '{}', hops: 1 })
-/** After a delay at either end, a silence of several times that delay is expected for a while. */
+/**
+ * After a delay at either end, a silence of `times` that delay is tolerated, up to `silentMsMax`. The delay is
+ * remembered for `keptMs`.
+ */
 const DELAY = { times: 3, silentMsMax: 8_000, keptMs: 60_000 }
 
 type Signs = { heardMs: number; isProbing: boolean; delayMs: number; delayedMs: number; dueMs: number }
@@ -23,7 +26,7 @@ const NO_SIGNS: Signs = { heardMs: -Infinity, isProbing: false, delayMs: 0, dela
 export class Patience {
   readonly #transport: Pick<Transport, 'path' | 'request'>
   readonly #clock: Clock
-  /** Has an entry for each peer that was ever probed, or has sent a heartbeat. */
+  /** The liveness record of each peer that was ever probed, or has sent a heartbeat. */
   readonly #signs = new Map<PeerId, Signs>()
 
   constructor({ clock, transport }: { clock: Clock; transport: Pick<Transport, 'path' | 'request'> }) {
@@ -36,7 +39,7 @@ export class Patience {
     const clock = this.#clock
     const startedMs = clock.nowMs()
     let lookedMs = startedMs
-    /** A look that comes late shows that this peer is the slow one. */
+    /** Records how late the probe timer is. A late timer shows that this peer itself is slow. */
     const noteOwnDelay = (): void => this.#noteDelay(to, clock.nowMs() - lookedMs - PROBE_MS)
     const look = (): void => {
       noteOwnDelay()
@@ -58,7 +61,10 @@ export class Patience {
     this.#transport.request(to, protocol, frame, timeoutMs, end, moreMs)
   }
 
-  /** A heartbeat has come, and the next is due in `nextMs`. Late ones show that a leader is slow before a request meets its first stall. */
+  /**
+   * Records a leader's heartbeat, after which the next is due in `nextMs`. Late heartbeats reveal a slow leader before
+   * a request runs into its first stall.
+   */
   noteHeartbeat(peer: PeerId, nextMs: number): void {
     const signs = this.#signsOf(peer)
     const lateMs = this.#clock.nowMs() - signs.dueMs

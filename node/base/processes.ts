@@ -9,7 +9,7 @@ import { textOf } from './files.ts'
 
 export type ProcessId = {
   readonly pid: number
-  /** In clock ticks since boot. */
+  /** The time at which the process started, in clock ticks since boot. */
   readonly startTime: number
 }
 
@@ -17,8 +17,8 @@ export type ProcessId = {
 const TICKS_PER_SECOND = 100
 
 /**
- * Fields of /proc/PID/stat from the third (state) on. The second is the process name, which may contain spaces and
- * brackets.
+ * Returns the fields of /proc/PID/stat from the third (state) on. The second is the process name, which may contain
+ * spaces and brackets.
  */
 export const statFields = (stat: string): string[] =>
   stat
@@ -26,20 +26,20 @@ export const statFields = (stat: string): string[] =>
     .trimEnd()
     .split(' ')
 
-/** A zombie counts as ended. */
+/** Returns whether the process is still running. A zombie counts as ended. */
 export const isAlive = (id: ProcessId): Promise<boolean> => Promise.resolve(!'ZX'.includes(stateOf(id)))
 
-/** By a signal. */
+/** Returns whether a signal such as SIGSTOP has stopped the process. */
 export const isStopped = (id: ProcessId): Promise<boolean> => Promise.resolve(stateOf(id) === 'T')
 
-/** Its letter in ps(1); X when it is gone. */
+/** Returns the state letter of a process as in ps(1), or X if the process is gone. */
 const stateOf = ({ pid, startTime }: ProcessId): string =>
   stateIn(statFields(countersOf(pid, 'stat')), startTime)
 
 const stateIn = (fields: readonly string[], startTime: number): string =>
   Number(fields[19]) === startTime ? (fields[0] ?? 'X') : 'X'
 
-/** Checks first that the pid still belongs to the same process. */
+/** Sends a signal, after checking that the pid still belongs to the same process. */
 export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Promise<void> {
   if (!(await isAlive(id))) return
   try {
@@ -49,12 +49,13 @@ export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Prom
   }
 }
 
-/** The pid of a process of `program` that has `args` one after the other in its command line. */
+/** Returns the pid of a process of `program` that has `args` one after the other in its command line. */
 export async function findProcess(program: string, args: readonly string[]): Promise<number | undefined> {
   const wanted = `\0${args.join('\0')}\0`
   for (const name of await readdir('/proc')) {
     if (!/^\d+$/.test(name)) continue
-    // This one comes from the memory of the process, which may be swapped out.
+    // The command line is read asynchronously, because it comes from the memory of the process, which may be swapped
+    // out.
     const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
     // The keeper has QEMU's command line among its own arguments, so the program must match as well.
     const isProgram = basename(commandLine?.split('\0', 1)[0] ?? '') === program
@@ -63,7 +64,7 @@ export async function findProcess(program: string, args: readonly string[]): Pro
   return undefined
 }
 
-/** What the descendants of a process with such a name have read and written so far. */
+/** Returns the total bytes read and written by the descendants of `ancestor` whose names match `named`. */
 export async function bytesMovedBelow(ancestor: number, named: RegExp): Promise<number> {
   const parentOf = (pid: number): number => Number(statFields(countersOf(pid, 'stat'))[1] ?? 0)
   const isBelow = (pid: number): boolean => pid === ancestor || (pid > 1 && isBelow(parentOf(pid)))
@@ -79,15 +80,21 @@ export type ProcessUsage = {
   readonly memoryBytes: number
   readonly diskReadBytes: number
   readonly diskWrittenBytes: number
-  /** Time for which its threads waited for a CPU; absent where the kernel does not count it. */
+  /**
+   * The time for which the threads of the process have waited for a CPU. It is absent if the kernel does not count that
+   * time.
+   */
   readonly waitedSeconds?: number
 }
 
-/** Undefined when the process has ended. Disk bytes are 0 when /proc/PID/io cannot be read. */
+/**
+ * Returns the resource usage of a process, or undefined if it has ended. Disk bytes are 0 when /proc/PID/io cannot be
+ * read.
+ */
 export function usageOf({ pid, startTime }: ProcessId): ProcessUsage | undefined {
   const waitedSeconds = waitedSecondsOf(pid)
   const [status, io] = [countersOf(pid, 'status'), countersOf(pid, 'io')]
-  // This file is read last, because it proves that the others were of the same process.
+  // `stat` is read last, because its start time proves that the other files belonged to the same process.
   const fields = statFields(countersOf(pid, 'stat'))
   if (status === '' || 'ZX'.includes(stateIn(fields, startTime))) return undefined
   return {
@@ -99,7 +106,10 @@ export function usageOf({ pid, startTime }: ProcessId): ProcessUsage | undefined
   }
 }
 
-/** The second number of schedstat, in ns. Each virtual CPU is a thread. */
+/**
+ * Sums the time that each thread has waited for a CPU, which is the second number in its schedstat, in ns. Each virtual
+ * CPU is a thread.
+ */
 function waitedSecondsOf(pid: number): number | undefined {
   const texts = threadsOf(pid).map((thread) => countersOf(pid, `task/${thread}/schedstat`))
   const waits = texts.flatMap((text) => (text === '' ? [] : [Number(text.split(' ')[1])]))
@@ -118,7 +128,9 @@ const numberAfter = (text: string, key: string): number =>
   Number(new RegExp(`^${key}:\\s*(\\d+)`, 'm').exec(text)?.[1] ?? 0)
 
 /**
- * Empty when the process has ended, or belongs to another user. No disk is involved, and only a synchronous read of UTF-8 needs no buffer:
- * `readFile` takes 64 KiB for each file of unknown size, which is 5 MiB for each look at ten guests.
+ * Reads a file in /proc/PID. Returns an empty string if the process has ended or belongs to another user.
+ *
+ * The read is synchronous, because no disk is involved and only a synchronous read of UTF-8 needs no buffer. `readFile`
+ * allocates 64 KiB for each file of unknown size, which is 5 MiB for each sample of ten guests.
  */
 const countersOf = (pid: number, file: string): string => textOf(`/proc/${pid}/${file}`, 'utf8')

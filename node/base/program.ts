@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs'
 import { lastLine, runToEnd } from '../../storage/files/workers/subprocess.ts'
 
 const RUN_MS = 30_000
-/** Enough for a last line. */
+/** How much of the end of stderr is searched for its last line. */
 const ERRORS_LENGTH_MAX = 1_024
-/** Others may hold secrets of this peer. */
+/** The environment variables that a program inherits. Other variables may hold secrets of this peer. */
 const PASSED = ['PATH', 'HOME', 'LANG', 'TZ'] as const
 
 type Terms = {
@@ -13,23 +13,32 @@ type Terms = {
   readonly cwd?: string
   readonly env?: NodeJS.ProcessEnv
   readonly timeoutMs?: number
-  /** A program that writes more has failed. Absent: its output is not read. */
+  /**
+   * The most output that the program may write before it counts as failed. Without this option, its output is
+   * discarded.
+   */
   readonly outputBytesMax?: number
-  /** A limit also ends the processes that it has started. It has no terminal then, and gets no Ctrl-C. */
+  /**
+   * Runs the program in its own process group, so that exceeding a limit also kills its children. It then has no
+   * terminal, and gets no Ctrl-C.
+   */
   readonly hasOwnGroup?: boolean
-  /** A failure has the last line of its standard error. Not for a program that handles secrets. */
+  /** Includes the last line of the program's stderr in a failure. Do not set it for a program that handles secrets. */
   readonly quotesErrors?: boolean
   readonly signal?: AbortSignal
 }
 
-/** Resolves with its standard output. Rejects unless it ends with status 0; with a `cause` if it cannot be started. */
+/**
+ * Runs a program and resolves with its standard output. Rejects unless it exits with status 0. The error has a `cause`
+ * if the program could not be started.
+ */
 export async function runProgram(argv: readonly string[], terms: Terms = {}): Promise<string> {
   const { errorLine, output, status } = await runForStatus(argv, terms)
   if (status !== 0) throw new Error(errorLine || `it ended with status ${status}`)
   return output
 }
 
-/** As `runProgram`, but any exit status is an answer. */
+/** Runs a program as `runProgram` does, but resolves for any exit status. */
 export async function runForStatus(
   argv: readonly string[],
   terms: Terms,
@@ -54,7 +63,7 @@ export async function runForStatus(
   throw new Error(errorLine || `it was ended by ${signal}`)
 }
 
-/** Names the program alone: its arguments may hold a secret. */
+/** Explains why a program could not be started. The text leaves out the arguments, which may hold a secret. */
 function whyNotStarted(program: string, code = 'unknown error'): string {
   if (code === 'EACCES') return `the program ${program} is not executable for this peer`
   if (code !== 'ENOENT') return `the program ${program} cannot be started: ${code}`

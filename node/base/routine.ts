@@ -6,8 +6,9 @@
  *       return yield* write(context, job, to, point)
  *     }
  *
- * A routine is a generator that waits for ports. It resumes inside the port's callback, so there is no promise and a seed repeats.
- * A step that fails throws a GodwitError, so `finally` undoes what was begun. State may change at each `yield*`: read it again.
+ * A routine is a generator that waits for ports. It resumes inside the port's callback, so there is no promise and a
+ * simulation is deterministic for its seed. A step that fails throws a GodwitError, so `finally` undoes what was begun.
+ * State may change at each `yield*`: read it again.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
@@ -34,7 +35,7 @@ export class Runner extends Tasks {
     this.#advance(routine, () => routine.next(), done)
   }
 
-  /** A loop, so that waits which end at once do not grow the stack. */
+  /** Runs the routine until it suspends or ends. It loops, so that waits that end at once do not grow the stack. */
   #advance<T>(routine: Routine<T>, first: Step<T>, done: Done<T>): void {
     let step: Step<T> | undefined = first
     while (step !== undefined && !this.isStopped) {
@@ -67,7 +68,7 @@ export class Runner extends Tasks {
     return next
   }
 
-  /** The failure for an exception. A bug is reported, or thrown again if this runner reports none. */
+  /** Converts an exception to a failure. A bug is reported, or thrown again if this runner reports none. */
   outcomeOf(error: unknown): Outcome<never> {
     if (error instanceof GodwitError) return failed(error.failure)
     if (this.#reportBug === undefined) throw error
@@ -91,8 +92,8 @@ export function* waitFor<T = unknown>(start: (done: Done<T>) => unknown): Routin
 }
 
 /**
- * `waitFor` for work that `signal` may cancel. It still waits for the port, which fails once it has cleaned up.
- * No other wait is cancelled, so a proposal is never left undecided.
+ * Waits like `waitFor`, for work that `signal` may cancel. It still waits for the port, which fails once it has cleaned
+ * up. No other wait is cancelled, so a proposal is never left undecided.
  */
 export function* cancellable<T>(
   signal: AbortSignal,
@@ -143,10 +144,13 @@ export function* every(pauseMs: number, run: () => void): Routine<Disposable> {
   return { [Symbol.dispose]: () => timer.cancel() }
 }
 
-/** Between two looks of `poll`. */
+/** The default interval between two checks in `poll`. */
 const LOOK_MS = 50
 
-/** For state that changes without an event. Returns the first truthy result of `look`, or its last result after `limitMs`. */
+/**
+ * Polls state that changes without an event. Returns the first truthy result of `look`, or its last result after
+ * `limitMs`.
+ */
 export function* poll<T>(limitMs: number, look: () => T, lookMs = LOOK_MS): Routine<T> {
   const runner = yield* ownRunner()
   const endMs = runner.nowMs() + limitMs
@@ -157,7 +161,10 @@ export function* poll<T>(limitMs: number, look: () => T, lookMs = LOOK_MS): Rout
   }
 }
 
-/** A deadline: returns undefined after `limitMs`. The routine then continues to its end, and its result is dropped. */
+/**
+ * Waits for a routine's result, or returns undefined after `limitMs`. The routine then continues to its end, and its
+ * result is dropped.
+ */
 export function* within<T>(limitMs: number, routine: Routine<T>): Routine<T | undefined> {
   const runner = yield* ownRunner()
   return yield* waitFor<T | undefined>((done) => {
@@ -192,7 +199,7 @@ export function firstOf<I, T>(
 
 /** A routine that runs beside the one that has spawned it. */
 export class Branch<T> {
-  /** Undefined while it runs. */
+  /** The routine's outcome, or undefined while it runs. */
   outcome: Outcome<T> | undefined
   readonly #waiting = new Set<Done<T>>()
 
@@ -204,12 +211,15 @@ export class Branch<T> {
     })
   }
 
-  /** Waits for its result. Any number of routines may. */
+  /** Waits for the branch's result. Any number of routines may wait for it. */
   join(): Routine<T> {
     return waitFor((done) => (this.outcome === undefined ? this.#waiting.add(done) : done(this.outcome)))
   }
 
-  /** Its outcome; undefined after `limitMs`. Unlike `within`, it leaves nothing behind then, so it may be repeated for days. */
+  /**
+   * Waits for the branch's outcome, or returns undefined after `limitMs`. Unlike `within`, it leaves no waiter behind
+   * on a timeout, so it may be repeated for days.
+   */
   *outcomeWithin(limitMs: number): Routine<Outcome<T> | undefined> {
     if (this.outcome !== undefined) return this.outcome
     return yield* suspend<Outcome<T> | undefined>((resume, runner) => {
@@ -228,7 +238,10 @@ export function* spawn<T>(routine: Routine<T>): Routine<Branch<T>> {
   return new Branch(yield* ownRunner(), routine)
 }
 
-/** Calls `work` inside a routine, which thus gets what it throws. `work` may return its result, or a routine that does. */
+/**
+ * Wraps a call of `work` in a routine, so that an exception of `work` fails that routine. `work` may return a plain
+ * result or a routine.
+ */
 export function* routineOf<A extends unknown[], T>(
   work: (...args: A) => Routine<T> | T,
   ...args: A

@@ -1,6 +1,9 @@
 /** Redacts secrets by the names of their fields: one rule for logs and for `config show`. */
 
-/** `key` alone, or a name that ends in one of these: `joinToken`, `tls.privateKey`, `DB_PASSWORD`. The URLs of alert targets are secrets, too. */
+/**
+ * Matches the names of secret fields: `key` alone, or names such as `joinToken`, `tls.privateKey`, `DB_PASSWORD`. The
+ * URLs of alert targets are secrets, too.
+ */
 const SECRET =
   /^key$|(^|\.)(slack|discord|ntfy|gotify|mailServer|headers)$|(token|secret|password|passwd|passphrase|credentials?|webhook|(private|api|access)[_-]?key|user-?data)$/i
 
@@ -24,7 +27,10 @@ function copy(value: unknown, depth: number): unknown {
   )
 }
 
-/** Numbers and booleans are counts and switches, as in `tokens: 2`. */
+/**
+ * Returns whether a field must be redacted. Numbers and booleans never are, because they are counts and switches, as in
+ * `tokens: 2`.
+ */
 const isSecret = (name: string, value: unknown): boolean =>
   SECRET.test(name) &&
   (typeof value === 'string' || typeof value === 'object') &&

@@ -1,6 +1,6 @@
 /**
- * Keeps an action from starting again while it is still in progress. Reconciliation asks for the same proposal at every look,
- * until agreed state shows it.
+ * Keeps an action from starting again while it is still in progress. Reconciliation asks for the same proposal on every
+ * pass, until the replicated state reflects it.
  */
 export class SingleFlight {
   readonly #names = new Set<string>()
@@ -9,7 +9,7 @@ export class SingleFlight {
     return this.#names.has(name)
   }
 
-  /** Runs `action`, unless one of that name is in progress: it is until `done` is called. */
+  /** Runs `action`, unless an action of that name is in progress. An action is in progress until it calls `done`. */
   run(name: string, action: (done: () => void) => void): void {
     if (this.#names.has(name)) return
     this.#names.add(name)

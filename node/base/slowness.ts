@@ -8,7 +8,10 @@ import { textOf } from './files.ts'
 
 const REFERENCE_MS = 1.8
 const TRIES = { everyMs: 100, most: 50 }
-/** The quickest tenth of the tries shows the speed of a CPU. The others may have waited for one, which is counted separately. */
+/**
+ * The quickest tenth of the tries shows the speed of a CPU. The other tries may have waited for a CPU, which is counted
+ * separately.
+ */
 const QUICK_SHARE = 0.1
 /** The main thread also waits for the peer's own threads. This factor is an estimate of that wait, which does not count as slowness. */
 const OWN_CROWDING = 1.3
@@ -16,7 +19,10 @@ const OWN_CROWDING = 1.3
 /** The kernel counts for how long a thread has run, and for how long it has waited for a CPU. */
 type Scheduled = { readonly ranNs: number; readonly waitedNs: number }
 
-/** @returns Ends the measurement, with the result for the time since this call. It need not be called. */
+/**
+ * Starts measuring this host's slowness.
+ * @returns A function that ends the measurement and returns the slowness since the start. It need not be called.
+ */
 export function watchSlowness(): () => number {
   const before = scheduled()
   // The sample compresses to half of its size.

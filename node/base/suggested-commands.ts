@@ -1,9 +1,15 @@
-/** Finds the names in the commands that a text suggests, and gives them their site. A bare name may mean a namesake where it is typed. */
+/**
+ * Adds the site to each name in the commands that a text suggests. At the site where the operator types the command, a
+ * bare name could mean another object.
+ */
 
-/** The site of a bare name, or undefined to leave the name as it is. */
+/** Returns the site of a bare name, or undefined to leave the name as it is. */
 export type SiteOf = (kind: 'vm' | 'volume' | 'peer', name: string) => string | undefined
 
-/** A command up to its names, and then those. The name of something new takes no site. */
+/**
+ * The patterns of suggested commands. The first group is the command, and the second its names. Commands that create
+ * something are excluded, because a new name takes no site.
+ */
 const SUGGESTED = [
   ['vm', /(godwit vm (?:move|set|delete) )(\w[\w/-]*(?: \w[\w/-]*)+)(?= --)/g],
   [

@@ -6,19 +6,19 @@
 import { readFileSync } from 'node:fs'
 import { outputOf } from '../../storage/files/workers/subprocess.ts'
 
-/** Systemd answers at once. */
+/** The timeout of systemd's tools, which normally answer at once. */
 const SYSTEMD_MS = 5_000
 
 const isUnit = (): boolean => process.env['NOTIFY_SOCKET'] !== undefined
 
-/** Node has no datagram sockets of this kind, so systemd's own program sends them. */
+/** Sends a notification through `systemd-notify`, because Node has no Unix datagram sockets. */
 const notify = async (text: string): Promise<void> => {
   if (isUnit()) await outputOf(['systemd-notify', text], SYSTEMD_MS)
 }
 
 export const notifyReady = (): Promise<void> => notify('READY=1')
 
-/** TimeoutStopSec of the unit is for a peer that hangs while it is restarted. */
+/** Asks systemd for more time. The unit's own TimeoutStopSec is meant only for a peer that hangs during a restart. */
 export const extendTimeout = (seconds: number): Promise<void> =>
   notify(`EXTEND_TIMEOUT_USEC=${seconds * 1_000_000}`)
 
@@ -33,12 +33,13 @@ export const isHostGoingDown = async (): Promise<boolean> =>
 export async function endUnit(): Promise<void> {
   const unit = isUnit() ? unitIn(readFileSync('/proc/self/cgroup', 'utf8')) : undefined
   if (unit === undefined) return
-  // A peer that somebody started by hand may be a child of another service.
+  // The unit is stopped only if this peer is its main process, because a peer that was started by hand may be a child
+  // of another service.
   const main = await systemctl('show', '--value', '-p', 'MainPID', unit)
   if (Number(main) === process.pid) await systemctl('stop', '--no-block', unit)
 }
 
-/** The innermost service of a control group: `0::/system.slice/godwit.service`. */
+/** Returns the innermost service in a control group's path, such as `0::/system.slice/godwit.service`. */
 const unitIn = (cgroup: string): string | undefined =>
   /^0::.*\/([^/\n]+\.service)(?:\/[^\n]*)?$/m.exec(cgroup)?.[1]
 

@@ -1,2 +1,5 @@
-/** Timers that end with their owner, backoffs, and work on several items. The code is beside the `Clock` port, for the folders below node/. */
+/**
+ * Re-exports the helpers for owned timers, backoff, and work on several items. They live beside the `Clock` port, so
+ * that the layers below node/ can use them too.
+ */
 export * from '../../protocols/tasks.ts'

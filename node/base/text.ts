@@ -16,11 +16,14 @@ export const clean = (text: string): string => stripVTControlCharacters(text).re
 export const escapeControls = (quoted: string): string =>
   quoted.replaceAll(CONTROLS, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`)
 
-/** JSON.stringify alone escapes only characters below U+0020. */
+/**
+ * Serialises a value as JSON with all control characters escaped. JSON.stringify alone escapes only characters below
+ * U+0020.
+ */
 export const jsonText = (value: unknown, indent?: number): string =>
   escapeControls(JSON.stringify(value, null, indent))
 
-/** Where the first invalid byte is. */
+/** The position of the first byte that is not valid text. */
 export type NotText = { readonly line: number; readonly column: number; readonly why: string }
 
 /** Decodes UTF-8, and UTF-16 with a byte order mark, as Windows writes it. The mark is removed. */
@@ -52,28 +55,31 @@ const ENCODINGS = [
   [0xfe, 0xff, 'utf-16be'],
 ] as const
 
-/** An item of an answer as people read it: a peer whose name several sites have is named with its site. */
+/** Prepares an item of an answer for display: a peer whose name exists at several sites is shown with its site. */
 export const shownWithSites = <T extends object>(item: T): T => ({
   ...item,
   ...(item as { withSite?: object }).withSite,
 })
 
-/** Of a list in a sentence; others are counted. */
+/** The number of names that a long list in a sentence spells out. The remaining names are only counted. */
 const NAMES_MAX = 3
 
-/** `a`, `a and b`, `a, b and c`, `a, b, c and 4 more` */
+/** Joins names for a sentence: `a`, `a and b`, `a, b and c`, or `a, b, c and 4 more`. */
 export function listed(names: readonly string[]): string {
   const rest = names.length - NAMES_MAX
   const shown = rest > 1 ? [...names.slice(0, NAMES_MAX), `${rest} more`] : names
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
-/** Cuts a reason that is too long for its field, and shows that. A longer word keeps its start, because advice finds an image by it. */
+/**
+ * Truncates a text to `lengthMax` with an ellipsis, preferably between words. A long word keeps its start, because the
+ * advice for a failure identifies an image by the start of its id.
+ */
 export function shortened(text: string, lengthMax: number): string {
   if (text.length <= lengthMax) return text
   const end = text.lastIndexOf(' ', lengthMax - 1)
   return `${text.slice(0, end > 0 && end >= lengthMax - 8 ? end : lengthMax - 1).toWellFormed()}…`
 }
 
-/** Makes the message of a library a part of a sentence. */
+/** Lowercases the first letter, so that a library's message can be part of a sentence. */
 export const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1)

@@ -1,6 +1,6 @@
 /**
- * Reads tables as spreadsheets save them and people paste them: separated by commas, semicolons, tabs or spaces, or drawn as in
- * Markdown. Cells keep their place, for messages.
+ * Reads tables as spreadsheets save them and people paste them: separated by commas, semicolons, tabs or spaces, or
+ * drawn as in Markdown. Each cell keeps its line and column, for error messages.
  */
 import { stripVTControlCharacters } from 'node:util'
 import { type Cell, markdownRows } from './markdown-table.ts'
@@ -8,16 +8,19 @@ import { type Cell, markdownRows } from './markdown-table.ts'
 export type { Cell }
 export type Row = readonly Cell[]
 
-/** In the order of preference where a table would have as many columns with another one. */
+/** The possible separators. If two of them give the same number of columns, the earlier one wins. */
 export const SEPARATORS = ['\t', ';', ',', '|'] as const
-/** No name and no quantity is longer, and what reads them takes the square of the length. Longer cells are remarks, and are cut. */
+/**
+ * The length at which a cell is cut, because parsing a name or a quantity takes quadratic time. No valid name or
+ * quantity is longer, so longer cells are only remarks.
+ */
 export const TEXT_LENGTH_MAX = 100
-/** Rows that decide on the separator. */
+/** The number of rows from which the separator is guessed. */
 const LOOKED_AT = 50
 
-/** Without empty rows, comments, and columns that are empty in all rows. */
+/** Parses a table. Empty rows, comments, and outer columns that are empty in all rows are left out. */
 export function parseTable(typed: string): Row[] {
-  // What was copied from a terminal may have its colours.
+  // Text that was copied from a terminal may contain colour codes.
   const text = stripVTControlCharacters(typed).replaceAll(/\r\n?/g, '\n')
   // Excel names its separator in the first line.
   const [head = '', named] = /^sep=(.)\r?\n?/i.exec(text) ?? []
@@ -36,7 +39,7 @@ export function parseTable(typed: string): Row[] {
   if (TOTALS.test(rows.at(-1)?.[0]?.text ?? '')) rows.pop()
   const width = rows.reduce((most, row) => Math.max(most, row.findLastIndex(isFilled) + 1), 0)
   const first = rows.reduce((least, row) => Math.min(least, row.findIndex(isFilled)), width)
-  // The corner of a matrix may be empty, but no table has its first column empty in all rows.
+  // Leading columns are dropped only if they are empty in all rows, so the empty corner of a matrix is kept.
   return withPoints(rows.map((row) => row.slice(first, width)))
 }
 
@@ -47,12 +50,15 @@ function separated(text: string, separator = separatorOf(text)): Cell[][] {
   return rows.filter((row) => !NO_DATA.test(row[0]?.text.trim() ?? ''))
 }
 
-/** A comment, or the fence around code in Markdown. */
+/** Matches a row that is a comment, or a Markdown code fence. */
 export const NO_DATA = /^(#|```)/
-/** Below the data of a spreadsheet. */
+/** Matches the label of the totals row below the data of a spreadsheet. */
 export const TOTALS = /^(grand )?(total|sum)s?:?$/i
 
-/** Numbers with a decimal point and without thousands. A table has the same marks in all cells, so one that is clear decides. */
+/**
+ * Rewrites numbers with a decimal point and without thousands separators. A table uses the same notation in all cells,
+ * so one unambiguous cell decides for all.
+ */
 function withPoints(rows: readonly Row[]): Row[] {
   const texts = rows.flatMap((row) => row.map(({ text }) => text))
   const isComma = texts.some((text) => /^\d+,(\d{1,2}|\d{4,})$|^0,\d+$|^\d{1,3}(\.\d{3})+,\d+$/.test(text))
@@ -66,7 +72,7 @@ function withPoints(rows: readonly Row[]): Row[] {
   return rows.map((row) => row.map((cell) => ({ ...cell, text: plain(cell.text) })))
 }
 
-/** The one that makes most columns in most rows; undefined for none. */
+/** Returns the separator that gives the highest median number of columns, or undefined if no separator splits the rows. */
 function separatorOf(text: string): string | undefined {
   const widths = SEPARATORS.map((separator) => {
     const counts = split(text, separator, LOOKED_AT)
@@ -79,7 +85,7 @@ function separatorOf(text: string): string | undefined {
   return best.columns > 1 ? best.separator : undefined
 }
 
-/** As in RFC 4180: quoted cells may hold separators, line breaks and doubled quotes. */
+/** Splits a text into rows and cells as in RFC 4180: quoted cells may hold separators, line breaks and doubled quotes. */
 export function split(text: string, separator: string, rowsMax = Infinity): Cell[][] {
   const rows: Cell[][] = []
   let row: Cell[] = []

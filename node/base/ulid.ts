@@ -1,4 +1,4 @@
-/** Reads the time in an id. */
+/** Reads the timestamp in a ULID. */
 
 const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 

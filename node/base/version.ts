@@ -1,4 +1,4 @@
-/** What this copy of Godwit says it is: package.json's. */
+/** The version of this copy of Godwit, from package.json. */
 import about from '../../package.json' with { type: 'json' }
 
 export const VERSION: string = about.version

@@ -13,20 +13,20 @@ export type { Answer, Given as Params, Method }
 export type Job = Answer<'job.show'>
 
 export type ClientOptions = {
-  /** As `--peer`: a peer on another machine, after `godwit login`. */
+  /** The peer on another machine to connect to, like `--peer`. It requires an earlier `godwit login`. */
   readonly peer?: string
-  /** As `--socket`. */
+  /** The path of the local peer's socket, like `--socket`. */
   readonly socket?: string
-  /** In place of the environment of the process, for the variables `GODWIT_*`. */
+  /** The environment from which the `GODWIT_*` variables are read, instead of `process.env`. */
   readonly env?: Readonly<Record<string, string | undefined>>
 }
 
-/** `timeout`: as `--timeout`, such as `30s`. */
+/** The options of a wait. `timeout` has the format of `--timeout`, such as `30s`. */
 type Wait = { readonly timeout?: string }
 type Arguments<M extends Method> =
   object extends Given<M> ? [params?: Given<M>, wait?: Wait] : [params: Given<M>, wait?: Wait]
 
-/** Has the fields that `-o json` prints for a failure. */
+/** The error of a failed request. It has the fields that `-o json` prints for a failure. */
 export class ClientError extends Error {
   override readonly name = 'ClientError'
   readonly code: string
@@ -45,12 +45,15 @@ export class ClientError extends Error {
   }
 }
 
-/** A change may need an election, and an answer from another site. */
+/** The default timeout of a request. A change may need an election, and an answer from another site. */
 const ANSWER_TIMEOUT = '60s'
-/** A disk may take most of a day over a slow link. */
+/** The default timeout of a job. Sending a disk over a slow link may take most of a day. */
 const JOB_TIMEOUT = '24h'
 
-/** Connects at the first request, and again at the next one after a lost connection. Every method rejects with a ClientError. */
+/**
+ * A client of one peer. It connects at the first request, and reconnects at the next request after a lost connection.
+ * Every failure is a ClientError.
+ */
 export class Client {
   readonly #session: Session
 
@@ -70,7 +73,7 @@ export class Client {
     return this.#explained(() => this.#session.get(method, params, durationOf('timeout', String(timeout))))
   }
 
-  /** Resolves when the job is done, also through a restart of its peer. After a timeout the job goes on. */
+  /** Resolves when the job is done, even if its peer restarts meanwhile. A timeout does not cancel the job. */
   waitForJob(
     id: string,
     {
@@ -89,7 +92,7 @@ export class Client {
     })
   }
 
-  /** An open connection keeps the process alive. */
+  /** Closes the connection, which would otherwise keep the process alive. */
   close(): void {
     this.#session.close()
   }

@@ -15,21 +15,24 @@ export type ArgumentRow = {
   readonly summary: string
   readonly optional?: boolean
   /**
-   * The last argument takes several names: the command runs for each of them, and prints one answer (several.ts). `in turn` for
-   * commands that show the progress of a job.
+   * Lets the last argument take several names. The command runs for each name, and prints one answer (several.ts). Use
+   * `in turn` for commands that show the progress of a job.
    */
   readonly several?: 'at once' | 'in turn'
-  /** The last argument takes all words that follow, also those that look like options: a command for a guest. */
+  /**
+   * Makes the last argument take all remaining words, even words that look like options, as in a command line for a
+   * guest.
+   */
   readonly rest?: boolean
   /** The last argument takes several words, and the command runs once. */
   readonly isList?: true
   readonly complete?: Noun | 'target' | readonly string[]
-  /** For each that is a path, and no other. */
+  /** The kind of file that the argument names. It must be set for every argument that is a path, and for no other. */
   readonly file?: NamedFile
 }
 
 export type OptionRow = {
-  /** As commander reads them: `-n, --lines <count>`. */
+  /** The option's flags in the syntax of commander, such as `-n, --lines <count>`. */
   readonly flags: string
   readonly summary: string
   readonly choices?: readonly string[]
@@ -38,7 +41,7 @@ export type OptionRow = {
   /** Candidates for completion. Unlike with `choices`, other values are accepted. */
   readonly complete?: ArgumentRow['complete']
   readonly file?: NamedFile
-  /** It stands before the command. */
+  /** Whether the option must come before the command's name. */
   readonly isFirst?: true
 }
 
@@ -53,23 +56,26 @@ export type Command = {
   readonly options?: readonly OptionRow[]
   /** Command lines without `godwit`, each with its purpose. */
   readonly examples: readonly (readonly [line: string, does: string])[]
-  /** Prints a list, so it has LIST_OPTIONS. */
+  /** Whether the command prints a list, and so also has LIST_OPTIONS. */
   readonly lists?: boolean
-  /** Runs it for several names, if they depend on each other. */
+  /** Runs the command once for all names, instead of once for each name. It is for names that depend on each other. */
   readonly runSeveral?: (session: Session) => Promise<number>
-  /** What it works on, unless that is a running peer. Such a command is refused with --peer. */
+  /** What the command works on, if that is not a running peer. Such a command is refused with --peer. */
   readonly worksOn?: string
-  /** It needs no peer of its own, so it also runs before a login, and where the choice of one would be unclear. */
+  /** Set if the command needs no peer. It then also runs before a login, and when it is ambiguous which peer to use. */
   readonly isLocal?: true
   /** Default of --timeout; absent if the command does not wait. */
   readonly timeout?: string
-  /** With --force an operator at a terminal is asked first. A script without --yes is told the risk, and goes on. */
+  /**
+   * The confirmation for --force. An operator at a terminal is asked the question. A script without --yes is told the
+   * risk, and continues.
+   */
   readonly force?: { readonly risk: string; readonly question: string }
-  /** Asked instead with this option, by its name in `Values`. */
+  /** The request to send instead if `option` is given. The option is named as in `Values`. */
   readonly instead?: { readonly option: string } & Question
 } & (Question | { readonly run: (session: Session) => Promise<number> })
 
-/** Of an argument in a synopsis: `<vm...>`, `[file]`. */
+/** Returns how an argument appears in a synopsis, such as `<vm...>` or `[file]`. */
 export function placeholder({ isList, name, optional, rest, several }: ArgumentRow): string {
   const text = several === undefined && rest !== true && !isList ? name : `${name}...`
   return optional === true ? `[${text}]` : `<${text}>`
@@ -79,13 +85,19 @@ export function placeholder({ isList, name, optional, rest, several }: ArgumentR
 type Question = {
   readonly [M in Method]: {
     readonly method: M
-    /** As in the row of the operation, which this program does not load: it brings the whole peer with it. */
+    /**
+     * The kind of the answer. It repeats the operation's row, because loading the table of operations would load the
+     * whole peer.
+     */
     readonly kind: KindOf<M>
-    /** By default the command's argument, if it has one, as `name`. */
+    /** Builds the request's parameters. By default the command's argument, if it has one, is sent as `name`. */
     readonly params?: (words: Words, values: Values) => object
-    /** What to type when the answer takes long. */
+    /** Returns a command to suggest if the answer takes long. */
     readonly ifSlow?: (words: Words, values: Values) => string | undefined
-    /** The peer answers when a state is reached, and the request may be repeated while it is not (waits/long-request.ts). */
+    /**
+     * Set if the peer answers only once a state is reached. The request may be repeated until then
+     * (waits/long-request.ts).
+     */
     readonly waits?: true
   }
 }[Method]

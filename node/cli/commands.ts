@@ -1,4 +1,4 @@
-/** Every command of the CLI, in the order of the manual, with the names that incus, docker, kubectl and nomad have for the same. */
+/** Every command of the CLI, in the order of the manual, with aliases from incus, docker, kubectl and nomad. */
 import type { Command } from './command.ts'
 import { SIGNER_COMMANDS } from './commands/signer.ts'
 import { ALERT_TEST } from './commands/alert.ts'
@@ -106,7 +106,7 @@ const ROWS: readonly Command[] = [
   ...TOOL_COMMANDS,
 ]
 
-/** For each `show`. That of the configuration is about no object. */
+/** The aliases of every `show` command, except `config show`, which does not describe an object. */
 const SHOW = ['info', 'describe', 'inspect']
 
 export const COMMANDS: readonly Command[] = ROWS.map((row) =>
@@ -115,7 +115,7 @@ export const COMMANDS: readonly Command[] = ROWS.map((row) =>
     : row,
 )
 
-/** Other names of first words. */
+/** The aliases of the first words of commands. */
 export const NOUN_ALIASES: Readonly<Record<string, readonly string[]>> = { peer: ['node'] }
 
 /** Descriptions of the first words of commands. */

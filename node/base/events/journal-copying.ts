@@ -1,11 +1,13 @@
 /**
- * Copies the journal of this peer to others, so that what happened on a dead host can still be read: to the peers of its site, or
- * JOURNAL_HOLDERS_MAX of them, and to one peer of another site. And takes copies of theirs.
+ * Copies the journal of this peer to others, so that what happened on a dead host can still be read: to the peers of
+ * its site, or JOURNAL_HOLDERS_MAX of them, and to one peer of another site. It also stores copies of other peers'
+ * journals.
  *
  *   an event, or a holder that connects ──SEND_MS──▶ ask the holder where its copy is, again after a lost connection
  *                                                 ──▶ a page, and a pause by its size, until the copy has everything
  *
- * While nothing happens nothing is sent, and no timer runs. Peers that do not serve the protocol are left out until they connect again.
+ * While nothing happens nothing is sent, and no timer runs. Peers that do not serve the protocol are left out until
+ * they connect again.
  */
 import { hashOf, weightOf } from '../../../protocols/rendezvous.ts'
 import type { Clock } from '../../../protocols/clock.ts'
@@ -25,18 +27,27 @@ import type { CopyState, Journal, JournalCopies, JournalEntry } from '../../../s
 import { Tasks } from '../tasks.ts'
 import type { EventLog } from './event-log.ts'
 
-/** Events of one cause come together. */
+/** The delay before new events are sent, so that events with the same cause are sent together. */
 const SEND_MS = 2_000
-/** After its start a peer has other work, and the journal's libraries need 0.2 s of CPU. */
+/**
+ * The delay of the first copy after a start. The peer has other work then, and loading the journal's libraries takes
+ * 0.2 s of CPU.
+ */
 const START_MS = 30_000
-/** A page over a slow link that others use, too. */
+/** The timeout for a holder's answer. It allows for sending a page over a slow, shared link. */
 const ANSWER_MS = 30_000
 const AGAIN_MS = 60_000
-/** Of an older version, and of a holder whose copy does not fit to this journal: the same page would fail again. */
+/**
+ * The failures that are not retried, because the same page would fail again. They come from older releases, and from a
+ * holder whose copy does not match this journal.
+ */
 const REFUSALS: ReadonlySet<string> = new Set<Code>(['UNSUPPORTED', 'FRAME_INVALID', 'INTERNAL'])
 
 type Holder = {
-  /** Undefined until it has answered; `none`: it has no copy yet. */
+  /**
+   * Where the holder's copy ends. It is undefined until the holder has answered, and `none` if the holder has no copy
+   * yet.
+   */
   position: JournalPosition | 'none' | undefined
   isBusy: boolean
   isUnable: boolean
@@ -51,15 +62,15 @@ type Ports = {
 }
 
 type Dependencies = {
-  /** The other peers of this peer's site. */
+  /** Returns the other peers of this peer's site. */
   near(): readonly PeerId[]
-  /** The reachable peers that may keep this journal at another site. */
+  /** Returns the reachable peers at other sites that may keep a copy of this journal. */
   far(): readonly PeerId[]
-  /** The holders. A dial for each event would cost more than staying connected. */
+  /** Receives the chosen holders, so that the peer can stay connected to them. A dial for each event would cost more. */
   chose?(peers: readonly PeerId[]): void
-  /** Entries of another peer's journal have arrived. */
+  /** Called when entries of another peer's journal have arrived. */
   learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
-  /** A peer has another journal than the one that was copied here. */
+  /** Called when a peer's journal turns out not to be the journal that was copied here. */
   replaced(peer: PeerId, why: string): void
 }
 
@@ -95,7 +106,7 @@ export class JournalCopying {
     this.#tasks.stop()
   }
 
-  /** The peers that may keep this journal have changed. */
+  /** Chooses the holders again. Call it when the set of peers that may keep this journal has changed. */
   chooseAgain(): void {
     this.#soon()
   }
@@ -136,7 +147,7 @@ export class JournalCopying {
       )
     this.#ports.journal.page(position === 'none' ? undefined : position, (outcome) => {
       if (outcome.ok && outcome.value !== undefined) return this.#ask(peer, holder, { page: outcome.value })
-      // The copy has everything. A journal that cannot be read is reported where it is read.
+      // The copy is complete, or the journal could not be read. The code that reads the journal reports that error.
       holder.isBusy = false
     })
   }
@@ -150,14 +161,18 @@ export class JournalCopying {
       if (pauseMs === undefined) return this.#soon()
       this.#tasks.after(pauseMs, () => {
         holder.isBusy = false
-        // A holder that was never connected is lost without an event of the transport.
+        // After a failure the holders are chosen again, because the transport does not report the loss of a peer that
+        // was never connected.
         if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
         else if (this.#holders.get(peer) === holder) this.#send(peer)
       })
     })
   }
 
-  /** How long to wait before the next page; undefined if the peer cannot keep the journal. */
+  /**
+   * Handles a holder's answer. Returns the pause before the next page, or undefined if the holder cannot keep the
+   * journal.
+   */
   #answered(
     holder: Holder,
     page: Uint8Array | undefined,
@@ -192,7 +207,10 @@ export class JournalCopying {
   }
 }
 
-/** Peers that know the same candidates find the same ones first: those that keep the journal of `owner`. */
+/**
+ * Sorts the candidates for keeping the journal of `owner` by rendezvous hashing, so that peers that know the same
+ * candidates agree on the holders.
+ */
 export function byWeight(owner: PeerId, candidates: readonly PeerId[]): PeerId[] {
   const key = hashOf(`journal ${owner}`)
   const weights = new Map(candidates.map((peer) => [peer, weightOf(hashOf(peer), key)]))

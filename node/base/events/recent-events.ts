@@ -14,11 +14,14 @@ export const eventOf = (peer: PeerId, entry: JournalEntry): PeerEvent => ({
   entry,
 })
 
-/** By the clocks of their peers; ids order events of the same millisecond. */
+/** Sorts events by their peers' clocks, and events of the same millisecond by their sequence numbers. */
 export const inOrder = (events: readonly PeerEvent[]): PeerEvent[] =>
   events.toSorted((a, b) => a.entry.atMs - b.entry.atMs || (a.entry.n ?? 0) - (b.entry.n ?? 0))
 
-/** One list of several, each of which keeps its order: a clock that was set back does not mix up a journal. */
+/**
+ * Merges lists by time while keeping the order within each list, so that a clock that was set back does not reorder a
+ * journal.
+ */
 export function merged<T>(lists: readonly (readonly T[])[], atMs: (item: T) => number): T[] {
   const all: T[] = []
   const next = lists.map(() => 0)
@@ -38,10 +41,10 @@ export function merged<T>(lists: readonly (readonly T[])[], atMs: (item: T) => n
 }
 
 export class RecentEvents {
-  /** By id, in the order of arrival. */
+  /** The events by id, in the order of their arrival. */
   readonly #events = new Map<string, PeerEvent>()
   readonly #followers = new Set<(event: PeerEvent) => void>()
-  /** Events that happened before may be missing. */
+  /** The time since which no event is missing. Earlier events may have been dropped. */
   #wholeSinceMs = 0
 
   get wholeSinceMs(): number {

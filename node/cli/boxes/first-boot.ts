@@ -1,6 +1,6 @@
 /**
- * `godwit up` on a box that has no mesh, and finds a token (join-files.ts): it joins, and tries until it is admitted. Each attempt reads
- * the files again, so another USB stick mends a wrong one.
+ * Joins a mesh when `godwit up` runs on a host that has no mesh and finds a join token (join-files.ts). It retries
+ * until the host is admitted. Each attempt reads the files again, so a wrong USB stick can simply be replaced.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -23,10 +23,13 @@ import { textOf } from '../input/text-input.ts'
 import type { Session } from '../session.ts'
 import { findJoinFiles, type JoinFile } from './join-files.ts'
 
-/** The issuer takes five attempts a minute from one address. */
+/** The bounds of the backoff between attempts. The token's issuer accepts five attempts a minute from one address. */
 const RETRY_MS = [2_000, 30_000] as const
 
-/** @returns False if the peer is to stop. Without a token it returns at once. */
+/**
+ * Retries the join until it succeeds. Without a token it returns at once.
+ * @returns False if the peer was told to stop meanwhile.
+ */
 export async function joinAtFirstBoot(
   session: Session,
   log: Log,
@@ -61,7 +64,7 @@ async function join(session: Session, log: Log): Promise<undefined> {
   const options = { token: encodeToken(token), site, name: nameFor(read, token) }
   const joined = must(await joinMesh(read.config, options))
   log.info({ site: joined.site, name: joined.peer, token: path }, 'this host has joined its mesh')
-  // It is used up. A box whose data is wiped must not try it again.
+  // The used token is deleted, so that a host whose data is wiped does not try it again.
   if (dirname(path) === before.config.joinDir) await rm(path).catch(() => {})
 }
 
@@ -74,7 +77,7 @@ async function keepConfig(
   const usual = defaultConfigFile(io.env, process.getuid?.() === 0)
   const own = file ?? (existsSync(usual) ? usual : undefined)
   if (own !== undefined) {
-    // An earlier attempt may have adopted it.
+    // Equal files need no log line, because an earlier attempt may have installed this configuration.
     if (!readFileSync(own).equals(bytes)) log.info({}, `${own} stays, and ${path} is not read`)
     return
   }

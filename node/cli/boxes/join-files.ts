@@ -11,12 +11,15 @@ export type JoinFile = { readonly path: string; readonly bytes: Uint8Array }
 export type JoinFiles = { readonly token: JoinFile; readonly config: JoinFile | undefined }
 
 const VOLUME = '/dev/disk/by-label/GODWIT'
-/** Notepad adds .txt, and FAT may give a name capitals. */
+/** The accepted file names. Notepad adds .txt, and FAT may turn a name into capitals. */
 const NAMES = { token: /^token(\.txt)?$/i, config: /^config\.ya?ml(\.txt)?$/i }
 
 const hasVolume = (): boolean => process.getuid?.() === 0 && existsSync(VOLUME)
 
-/** The folder stays after a join. Looking for the token spares each later start from opening the data folder twice. */
+/**
+ * Returns whether a join token may be present. The folder remains after a join, so this looks for the token itself,
+ * which saves each later start from opening the data folder twice.
+ */
 export const mayHaveJoinFiles = async (folder: string): Promise<boolean> =>
   hasVolume() ||
   readdir(folder).then(
@@ -24,7 +27,10 @@ export const mayHaveJoinFiles = async (folder: string): Promise<boolean> =>
     () => existsSync(folder),
   )
 
-/** The volume comes first: it can be changed without a keyboard. Undefined if neither has a token. */
+/**
+ * Reads the join files, or returns undefined if there is no token. The volume takes precedence over the folder, because
+ * it can be changed without a keyboard.
+ */
 export async function findJoinFiles(folder: string): Promise<JoinFiles | undefined> {
   return (
     (hasVolume() ? await onVolume() : undefined) ??

@@ -1,4 +1,7 @@
-/** `token create --sites`: writes a token for each row of a table. Repeated, it leaves out rows that have a token or have joined. */
+/**
+ * `token create --sites`: writes a token for each row of a table. When it is run again, it skips rows that have a token
+ * or have joined.
+ */
 import { existsSync, mkdirSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -11,7 +14,7 @@ import { usage } from '../failures.ts'
 import { readBytes } from '../input/text-input.ts'
 import type { Session } from '../session.ts'
 
-/** `host` is undefined where the box keeps its host name. */
+/** A host that needs a token. `host` is undefined if the peer is to be named after its host name. */
 type Box = { readonly site: string; readonly host: string | undefined; readonly file: string }
 
 export async function writeSiteTokens(session: Session, table: string, expiryMs: number): Promise<number> {
@@ -28,7 +31,7 @@ export async function writeSiteTokens(session: Session, table: string, expiryMs:
   for (const box of boxes.filter((each) => !joined.includes(each) && !kept.includes(each))) {
     const { file, host, site } = box
     mkdirSync(dirname(pathOf(box)), { recursive: true, mode: 0o700 })
-    // A site that exists has its rights already.
+    // `limited` is set only for a new site, because an existing site has its rights already.
     const limited = peers.some((peer) => peer.site === site) ? undefined : !session.has('trusted')
     const { expiresAt, id, token } = await session.get('token.create', {
       site,

@@ -34,14 +34,17 @@ const catalogFile = z.strictObject({
 type Download = z.infer<typeof download>
 type Entry = z.infer<typeof entry>
 
-/** @param words What the maker calls the two architectures. */
+/**
+ * Makes a catalog entry with a download for each architecture.
+ * @param words The distribution's own names for x86-64 and arm64.
+ */
 const both = (user: string, words: readonly [string, string], of: (word: string) => Download): Entry => ({
   user,
   'x86-64': of(words[0]),
   arm64: of(words[1]),
 })
 
-/** `generic`, because the kernel of `genericcloud` lacks USB. */
+/** Makes a Debian entry. It uses the `generic` image, because the kernel of `genericcloud` lacks USB. */
 const debian = (version: string, suite: string): Entry =>
   both('debian', ['amd64', 'arm64'], (arch) => ({
     url: `https://cloud.debian.org/images/cloud/${suite}/latest/debian-${version}-generic-${arch}.qcow2`,
@@ -81,13 +84,16 @@ const BUILT_IN: Readonly<Record<string, Entry>> = {
   'ubuntu:26.04': ubuntu('26.04', 'resolute'),
   'ubuntu:24.04': ubuntu('24.04', 'noble'),
   'alpine:3.23': alpine('3.23', '3.23.4'),
-  // Its usual build needs x86-64-v3, which is above the CPU that a VM gets by default.
+  // The usual build of AlmaLinux 10 needs x86-64-v3, which a VM's default CPU does not provide.
   'almalinux:10': almalinux('10', 'x86_64_v2'),
   'almalinux:9': almalinux('9', 'x86_64'),
   'fedora:44': fedora('44', '1.7'),
 }
 
-/** `name`: as in the catalog. `image`: the name that it gets at a site. */
+/**
+ * An image of the catalog for one architecture. `name` is its name in the catalog, and `image` is the name that it gets
+ * at a site.
+ */
 export type Listed = Download & {
   readonly name: string
   readonly arch: Arch
@@ -131,7 +137,7 @@ export function findListed(catalog: readonly Listed[], typed: string, arch: Arch
   return named.find((each) => each.arch === arch) ?? usage(why, 'godwit image catalog')
 }
 
-/** The host's, then the user's, which wins. */
+/** Returns the catalog files to read: the host's file, and then the user's file, which overrides it. */
 function filesOf({ env }: Io): string[] {
   const named = env['GODWIT_CATALOG']
   if (named) return [named]

@@ -12,18 +12,24 @@ import { findListed, type Listed, readCatalog } from './catalog.ts'
 import { archOf, download } from './download.ts'
 
 type Disk = { readonly image?: string; readonly size?: string | undefined }
-/** As the flags of `vm create` make it. */
+/** A VM's spec, as it is built from the flags of `vm create`. */
 type Spec = Readonly<Record<string, unknown>> & {
   readonly name: string
   readonly disks: readonly Disk[]
   readonly nics: readonly object[]
 }
 
-/** A cloud image has next to no free space, and grows into its disk. The disk takes room only as it fills. */
+/**
+ * The default size of the boot disk. A cloud image has almost no free space, and grows to fill its disk. The disk takes
+ * host space only as it is written.
+ */
 const DISK_MIB = 10 * 1024
-/** dnf needs more than the 512 MiB of other VMs. */
+/** The default memory of a VM from the catalog. dnf needs more than the usual default of 512 MiB. */
 const MEMORY = '1GiB'
-/** Without those that look alike, or that differ between keyboards. Twelve of them have 57 bits. */
+/**
+ * The alphabet of generated passwords, without characters that look alike or that differ between keyboard layouts.
+ * Twelve characters give 57 bits.
+ */
 const LETTERS = 'abcdefghjkmnpqrstuvwx3456789'
 
 export async function createFromCatalog(
@@ -43,7 +49,7 @@ export async function createFromCatalog(
   })
   const present = async () => (await session.get('image.list')).find(({ name }) => name === listed.image)
   const blank = withDisk({ image: undefined })
-  // All that can be refused is, before the download.
+  // A dry run comes first, so that an invalid VM is refused before the download.
   const place = { host: session.text('host'), site: session.text('site') }
   if (!session.has('dryRun'))
     await session.get('vm.create', { spec: blank, ...place, dryRun: true }, ANSWER_MS)
@@ -67,7 +73,8 @@ export async function createFromCatalog(
     exit = await create(withDisk({ image: listed.image, size }))
     return exit
   } finally {
-    // Nothing shows the password later, and a VM that failed to start in time exists.
+    // The password is printed even after a failure, because no command shows it later, and a VM that failed to start in
+    // time still exists.
     if (exit === 0 && !session.has('quiet')) session.note(advice)
     else if (password !== undefined && session.list('sshKey').length === 0)
       session.io.err(`${exit === 0 ? '' : 'if it was created, '}${clean(advice)}\n`)

@@ -1,4 +1,7 @@
-/** Imports an image of the catalog. This command reads the maker's checksum, and the peer downloads the image and compares. */
+/**
+ * Imports an image of the catalog. This command reads the distribution's checksum, and the peer downloads the image and
+ * verifies it.
+ */
 import { requestUrl } from '../../../migration/gateway/web-request.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { describeError } from '../../../protocols/web/request.ts'
@@ -6,13 +9,16 @@ import { envelopeOf, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import type { Arch, Listed } from './catalog.ts'
 
-/** The lists of the makers have a few kilobytes. */
+/** The largest checksum file. The distributions' files have a few kilobytes. */
 const LIST_BYTES_MAX = 1024 ** 2
 const LIST_MS = 30_000
 
 const DIGITS = /(?<![0-9a-z])([0-9a-f]{128}|[0-9a-f]{64})(?![0-9a-z])/i
 
-/** @param begin Imports from an address, and returns the exit status. */
+/**
+ * Imports a catalog image, and retries once if the image was replaced during the download.
+ * @param begin Imports from an address, and returns the exit status.
+ */
 export async function download(
   session: Session,
   listed: Listed,
@@ -31,7 +37,7 @@ export async function download(
   }
 }
 
-/** That of --arch, else that of the peer's host. */
+/** Returns the architecture from --arch, or else the architecture of the peer's host. */
 export async function archOf(session: Session): Promise<Arch> {
   const typed = session.text('arch') ?? (await session.get('host.abilities')).abilities?.arch
   if (/^(arm64|aarch64)$/i.test(typed ?? '')) return 'arm64'
@@ -49,7 +55,10 @@ async function checksumOf({ checksum, url }: Listed): Promise<string> {
   return `sha${digits.length * 4}:${digits.toLowerCase()}`
 }
 
-/** Reads `DIGITS  FILE`, `DIGITS *FILE`, `SHA256 (FILE) = DIGITS`, and the digits alone. */
+/**
+ * Finds a file's checksum in a checksum file. It understands `DIGITS  FILE`, `DIGITS *FILE`, `SHA256 (FILE) = DIGITS`,
+ * and the digits alone.
+ */
 function digitsFor(file: string, text: string): string | undefined {
   const lines = text.trim().split(/[\r\n]+/)
   const isOwn = (line: string): boolean => line.split(/[\s*()/]+/).includes(file)
@@ -61,7 +70,7 @@ async function textAt(url: string): Promise<string> {
   const ended = new AbortController()
   try {
     const { body, status } = await requestUrl(url, {
-      // A proxy may hold the list of another day than the image.
+      // Bypasses caches, because a proxy may hold a checksum file from another day than the image.
       headers: { 'user-agent': 'godwit', 'cache-control': 'no-cache' },
       signal: AbortSignal.any([ended.signal, AbortSignal.timeout(LIST_MS)]),
       refused: (why) => refused(url, why),

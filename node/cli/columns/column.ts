@@ -3,39 +3,39 @@ import { humanAge, humanBytes, humanShare, humanTime } from '../output/human.ts'
 
 export type Cell = string | number | boolean | null
 export type Column<T = never> = {
-  /** Its name for --columns and --sort-by. */
+  /** The column's name for --columns and --sort-by. */
   readonly key: string
-  /** Shown only with `-o wide` or --columns. */
+  /** Whether the column is shown only with `-o wide` or --columns. */
   readonly wide?: boolean
-  /** A wide column that a table also has when one of its rows has a value there. */
+  /** Shows a wide column in the normal table too, if any row has a value in it. */
   readonly isSparse?: true
-  /** Of such a column: what counts as no value; null when absent. */
+  /** The value that a sparse column treats as empty. The default is null. */
   readonly usual?: Cell
-  /** Left out when the terminal is too narrow; the lowest number first. */
+  /** The order in which columns are dropped when the terminal is too narrow, lowest number first. */
   readonly narrow?: number
   /** An earlier name, which --columns and --sort-by still accept. */
   readonly formerly?: string
   readonly right?: boolean
-  /** For csv, sorting and filters: sizes in bytes, times as ISO 8601. */
+  /** Returns the raw value for CSV, sorting and filters: sizes in bytes, and times in ISO 8601. */
   readonly value: (item: T) => Cell
   readonly text?: (item: T, nowMs: number) => string
 }
 export type View<T = never> = {
   readonly columns: readonly Column<T>[]
-  /** Printed by `-o name`; other commands accept it. */
+  /** Returns the name that `-o name` prints, which other commands accept as an argument. */
   readonly name: (item: T) => string
-  /** Printed as YAML below the columns of a single item. */
+  /** Returns details that are printed as YAML below the columns of a single item. */
   readonly more?: (item: T) => object
-  /** Tables below the columns of a single item, by their titles. Empty ones are left out. */
+  /** Returns the tables that are printed below the columns of a single item, by title. Empty tables are left out. */
   readonly sections?: (item: T) => Readonly<Record<string, readonly (readonly string[])[]>>
 }
 
-/** By the `kind` of an envelope. */
+/** The view for each `kind` of answer. */
 export type Views = Readonly<Record<string, View>>
 
 export const MIB = 1024 ** 2
 
-/** The name of a field stands for a column that shows it as it is. */
+/** The name of a field, as shorthand for a column that shows the field unchanged. */
 type Field<T> = { [K in keyof T & string]: T[K] extends Cell ? K : never }[keyof T & string]
 
 export const view = <T>(
@@ -86,7 +86,7 @@ export const seen = {
   key: 'seen',
   formerly: 'age',
   value: ({ ageMs }: { ageMs: number }) => ageMs,
-  /** Stale with age 0: no value was received yet. */
+  /** An item that is stale with age 0 has never been reported. */
   text: ({ ageMs, stale }: { ageMs: number; stale?: boolean }) =>
     stale === true && ageMs === 0 ? 'never' : ageMs > 0 ? humanAge(ageMs) : 'now',
 }
@@ -97,7 +97,7 @@ export const project = {
   usual: 'default',
   value: (v: { project?: string | undefined }) => v.project ?? 'default',
 } as const
-/** For what was not reported: JSON has 0 there. */
+/** Returns `text`, or `otherwise` if the value was not reported. The JSON answer has 0 for such a value. */
 export const ifReported = (text: string, { reported }: { reported?: boolean }, otherwise = '-'): string =>
   reported === false ? otherwise : text
 export const rtt = shownAs((ms: number) => `${ms.toFixed(1)} ms`, { right: true })(

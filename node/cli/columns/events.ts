@@ -2,7 +2,10 @@
 import type { EventView, JournalCheckView, JournalView } from '../../rpc/views.ts'
 import { type Column, count, time, view, type Views } from './column.ts'
 
-/** A link that is cut looks the same from both ends, so it matters which peer saw it. */
+/**
+ * Returns an event's text and, for an observed event, its observer. A cut link looks the same from both ends, so it
+ * matters which peer saw it.
+ */
 export const eventText = ({ peer, place, site, text }: EventView): string =>
   place === undefined ? text : `${text}, as seen by ${site}/${peer}`
 

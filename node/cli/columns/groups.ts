@@ -28,14 +28,17 @@ import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { TRAFFIC } from './traffic.ts'
 
-/** The leader, unreachable voters, and a log that cannot be written. An older peer does not send `unwritable`. */
+/**
+ * Describes a Raft group: its leader, unreachable voters, and a log that cannot be written. An older peer does not send
+ * `unwritable`.
+ */
 function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: GroupView): string {
   const led = leader === '' ? `no leader for ${humanDuration(ageMs)}` : `led by ${leader}`
   const missed = missing.length === 0 ? '' : `, unreachable: ${missing.join(' ')}`
   return `${group} ${role}, ${led}${missed}${unwritable ? `, CANNOT WRITE: ${unwritable}` : ''}`
 }
 
-/** An older peer does not send `httpReaders` and `httpProblem`. */
+/** Describes the status endpoint. Peers of older releases do not send `httpReaders` and `httpProblem`. */
 function endpointText({ http, httpProblem, httpReaders }: StatusView): string {
   const open = 'everyone who reaches it can read it (godwit token create --role viewer)'
   return [http || 'off', httpReaders === 'everyone' ? open : '', httpProblem ?? '']
@@ -43,7 +46,7 @@ function endpointText({ http, httpProblem, httpReaders }: StatusView): string {
     .join(': ')
 }
 
-/** The groups of which `field` names a trouble. */
+/** Makes a column that lists the Raft groups whose `field` reports a problem. */
 function troubled(
   key: string,
   field: keyof GroupView,
@@ -83,7 +86,7 @@ export const GROUPS: Views = {
     },
     {
       key: 'clock',
-      // An older peer does not send it.
+      // Peers of older releases do not send `clockAheadMs`.
       value: (v) => v.clockAheadMs ?? '',
       text: (v) => describeClock(v.clockAheadMs) ?? 'the same as on other peers',
     },

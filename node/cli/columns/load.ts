@@ -2,7 +2,7 @@
 import type { LoadView } from '../../rpc/views.ts'
 import { bytes, fullName, mark, MIB, rate, seen, shownAs, view, type Views } from './column.ts'
 
-/** A VM or a host over some time. */
+/** The CPU and memory load of a VM or a host over a period. */
 export type LoadLine = {
   readonly kind: 'host' | 'vm'
   readonly id: string
@@ -11,7 +11,7 @@ export type LoadLine = {
   readonly cpu: readonly (number | null)[]
   readonly memory: readonly (number | null)[]
 }
-/** What was measured of one of them at one time; null while unknown. */
+/** The measurements of a VM or a host at one time. An unknown value is null. */
 export type LoadAt = { readonly at: string } & Readonly<Record<Measure, number | null>>
 type Measure = (typeof RATES)[number][0] | (typeof SHARES)[number][0]
 
@@ -31,7 +31,7 @@ const percent = shownAs((value: number) => `${Math.round(value)}%`, { right: tru
 const cpu = percent<LoadView>('cpu', (v) => v.cpu)
 
 const BARS = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'] as const
-/** Percent as a line of bars; a space for what is unknown. */
+/** Draws percentages as a sparkline, with a space for each unknown value. */
 const chart = (values: readonly (number | null)[]): string =>
   values
     .map((value) => (value === null ? ' ' : (BARS[Math.min(7, Math.floor(value / 12.5))] ?? '')))

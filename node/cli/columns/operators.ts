@@ -10,7 +10,7 @@ export const OPERATORS: Views = {
     { key: 'admitted-by', value: (v) => v.admittedBy },
     seen,
     { key: 'id', wide: true, value: (v) => v.id },
-    // An older peer does not send it.
+    // Peers of older releases do not send `role`.
     { key: 'role', value: (v) => v.role ?? 'admin' },
     { key: 'project', value: (v) => v.project ?? '', text: (v) => v.project ?? 'all' },
     { key: 'site', value: (v) => v.site ?? '', text: (v) => v.site ?? 'all' },

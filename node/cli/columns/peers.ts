@@ -145,7 +145,7 @@ export const PEERS: Views = {
       {
         key: 'loss',
         right: true,
-        // With its unit, because a spreadsheet does not tell 0.2 from 20 %.
+        // The value includes the percent sign, because in a spreadsheet a bare 0.2 could also mean 20 %.
         value: (v) => (v.loss === null ? null : `${Math.round(v.loss * 1e4) / 100}%`),
       },
     ],

@@ -15,7 +15,10 @@ const size = bytes('size', (v: PointView) => v.bytes, WIDE)
 
 const duration = shownAs(humanDuration)
 
-/** Whether the replica of a synchronous rule is in another site, and so needs points, is not known here. */
+/**
+ * Returns whether a protection rule makes recovery points. A synchronous rule counts only with an explicit interval,
+ * because the command cannot tell whether its replica is at another site and so needs points.
+ */
 const hasPoints = (rule: Partial<Answer<'site.protect'>>): boolean =>
   (isSynchronous(rule) ? (rule.every ?? rule.remoteRpo) : captureMsOf(rule)) !== undefined
 

@@ -6,7 +6,7 @@ import type { Column } from './column.ts'
 
 export const billed = (bytes: number): string => sizeOf(Number(bytes.toPrecision(3)))
 
-/** The largest first. */
+/** Returns the traffic for each purpose, largest first. */
 const partsOf = ({ traffic }: StatusView) =>
   PURPOSES.map((purpose) => ({ purpose, bytes: traffic?.bytes[purpose] ?? 0 }))
     .filter(({ bytes }) => bytes > 0)

@@ -35,7 +35,7 @@ const vm = view<VmView>(fullName, [
   bytes('memory', (v) => sizeOf(v).memoryMiB * MIB, { narrow: 4 }),
   {
     key: 'age',
-    // An older peer does not send it.
+    // Peers of older releases do not send `createdAt`.
     value: (v) => v.createdAt ?? null,
     text: (v, nowMs) => (v.createdAt ? humanDuration(nowMs - Date.parse(v.createdAt)) : '-'),
     narrow: 2,
@@ -80,7 +80,7 @@ const vm = view<VmView>(fullName, [
   },
 ])
 
-/** `access` is missing while the host does not answer. */
+/** The data that `vm show` prints. `access` is missing while the VM's host does not answer. */
 type Detail = {
   vm: VmView
   spec: VmSpec
@@ -112,7 +112,8 @@ type MovePlan = Record<'vm' | 'from' | 'to' | 'host' | 'mode' | 'guest', string>
 
 export const VMS: Views = {
   vm,
-  // Without its mesh, a script would pass the name to the default login, which may have a VM of that name.
+  // The name includes the mesh. Otherwise a script would pass it to the default login, which may have another VM of
+  // that name.
   'mesh-vm': view<VmView & { mesh: string }>(
     (each) => `${each.mesh}:${fullName(each)}`,
     ['mesh', ...vm.columns],

@@ -52,9 +52,13 @@ async function sendHere(session: Session): Promise<Answered<DeliveryView[]>> {
   return { value: await within(session.timeoutMs, sent.promise.then(must), soFar), asOf: at }
 }
 
-/** The names that `init` or `join` gave the stopped peer. Undefined if the folder has none, or this user cannot read them. */
+/**
+ * Reads the peer's and the site's name from a stopped peer's data folder. Returns undefined if the folder has no
+ * identity, or this user cannot read it.
+ */
 async function senderIn(dataDir: string): Promise<{ peer: string; site: string } | undefined> {
-  // Opening writes: it would create a store, or leave files of root in that of another user.
+  // Only an existing store of this user is opened. Opening writes files, so it could create a store, or leave root's
+  // files in another user's store.
   const found = await stat(join(dataDir, 'store')).catch(() => undefined)
   if (found === undefined || found.uid !== process.getuid?.()) return undefined
   const opened = await (await import('../../cluster/data-folder/open.ts')).openFolder(dataDir)

@@ -21,7 +21,7 @@ import { checkKeep } from './keep-flag.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
 import { limitOf } from '../../vm/runtime-limits.ts'
 
-/** VMs that one refusal names. */
+/** The most VMs that an error message lists. */
 const CHOICES_MAX = 8
 const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
 const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
@@ -36,7 +36,7 @@ const CHECK: OptionRow = {
   summary: "what a drill runs through the guest's agent; without it the guest only has to keep running",
 }
 
-/** The peer remembers all of these. */
+/** The options for accessing a backup repository. The peer remembers them for later commands. */
 const ACCESS: readonly OptionRow[] = [
   { flags: '--key-file <file>', summary: 'file with the key; needed once on each peer', file: 'read' },
   { flags: '--plain', summary: 'the backups are not encrypted' },
@@ -189,14 +189,17 @@ export const BACKUP_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** Any URL is passed on as it is, and the peer refuses all but s3://. */
+/**
+ * Returns the absolute path or the URL of a backup repository. Any URL is passed on, and the peer refuses all schemes
+ * but s3://.
+ */
 function placeOf({ io }: Session, typed: string): string {
-  // A shell variable that is not set would mean the current folder.
+  // An empty argument is refused, because an unset shell variable would otherwise select the current folder.
   if (typed.trim() === '') usage('the place of the backups is empty: name a folder, or s3://bucket/path')
   return /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
 }
 
-/** Gives the peer what it needs for the place. A new key is printed also with --quiet. */
+/** Sends the peer the key and the credentials for a repository, and opens it. A new key is printed even with --quiet. */
 async function open(session: Session, path: string, writes: boolean): Promise<Answer<'backup.open'>> {
   const { io } = session
   const variable = (...names: string[]): string | undefined =>
@@ -267,7 +270,7 @@ async function backUp(session: Session): Promise<number> {
     usage('--every, --off, and --at or --point exclude each other')
   if (every !== undefined || session.has('off'))
     return setRule(session, path, every ? { every, at, keep, drill, check } : undefined)
-  // A mistyped name should not leave a repository behind.
+  // The VM is looked up first, so that a mistyped name does not leave a new repository behind.
   await (choice === undefined ? withDisks(session, name) : session.get('point.show', { name, ...choice }))
   await open(session, path, true)
   return runJob(session, 'backup.create', { path, name, ...choice, ...unfrozen })
@@ -279,7 +282,10 @@ async function withDisks(session: Session, name: string) {
   return why === undefined ? shown : usage(`${name}: ${why}`)
 }
 
-/** A VM has one rule for each place. */
+/**
+ * Sets the VM's backup rule for a repository, or removes it if `terms` is absent. A VM has one rule for each
+ * repository.
+ */
 async function setRule(
   session: Session,
   to: string,
@@ -288,7 +294,7 @@ async function setRule(
   const name = session.word('vm')
   const shown = await withDisks(session, name)
   const { vm } = shown
-  // A rule that is refused should not leave a repository behind.
+  // The rule is checked by a dry run first, so that a refused rule does not leave a new repository behind.
   const changes = terms && specChangesFor(shown, { addBackup: { to, via: vm.host, ...terms } })
   if (changes) await session.get('vm.set', { name, changes, dryRun: true })
   const addBackup = terms && { to, via: (await open(session, to, true)).via, ...terms }
@@ -328,7 +334,8 @@ async function restoreBackup(session: Session): Promise<number> {
   if (isAll) return restoreAll(session, path, terms)
   await checkSiteIsHeeded(session, path)
   const order = { path, name: session.word('vm'), ...terms }
-  // A job can neither ask the operator nor sign.
+  // This command drives the restore itself if it may have to ask the operator or sign a request, because a job can do
+  // neither.
   const needsCommand = asksOperator(session) || keyFileOf(session) !== undefined
   const started = needsCommand ? undefined : await unlessOlder(session.get('backup.recover', order))
   if (started !== undefined) return finishRecovery(session, started.job)
@@ -339,7 +346,10 @@ async function restoreBackup(session: Session): Promise<number> {
   return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
 }
 
-/** Once the VM's host has a job of its own, that one has the progress and the result. */
+/**
+ * Follows a recovery job. Once the VM's host has started its own restore job, it follows that job, which has the
+ * progress and the result.
+ */
 async function finishRecovery(session: Session, job: string): Promise<number> {
   let shown = job
   const end = await follow(session, job, {
@@ -349,7 +359,10 @@ async function finishRecovery(session: Session, job: string): Promise<number> {
   return 'exit' in end && shown === job ? end.exit : finish(session, shown)
 }
 
-/** An older peer ignores the site in `site/name`, and would restore or prune a namesake of another site. */
+/**
+ * Refuses an ambiguous `site/name` if the peer runs an older release. Such a peer ignores the site, and would restore
+ * or prune a namesake of another site.
+ */
 async function checkSiteIsHeeded(session: Session, path: string): Promise<void> {
   if (session.words['vm']?.includes('/') !== true) return
   const name = session.word('vm')

@@ -1,4 +1,4 @@
-/** `plan`, `rebalance` and the `policy` commands. What they do is loaded when one of them runs. */
+/** `plan`, `rebalance` and the `policy` commands. Their implementation is loaded when one of them runs. */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 

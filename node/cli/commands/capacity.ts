@@ -1,4 +1,4 @@
-/** `capacity`. */
+/** The `capacity` command, which forecasts when sites run out of memory or disk. */
 import type { Command } from '../command.ts'
 import { PARTIAL, usage } from '../failures.ts'
 

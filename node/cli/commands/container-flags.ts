@@ -25,7 +25,11 @@ export const CONTAINER_FLAGS: readonly OptionRow[] = [
   { flags: '--workdir <path-inside>', summary: "of a container, instead of its image's" },
 ]
 
-/** As a merge patch. Undefined without any of the flags. @param mounts Those that it has. */
+/**
+ * Converts the container flags to a merge patch for the spec's key `container`. Returns undefined if none of the flags
+ * is given.
+ * @param mounts The container's current mounts.
+ */
 export function containerOf(
   session: Session,
   command: readonly string[] = [],

@@ -1,12 +1,15 @@
-/** What `join` and `login` read: a name, and a token. A token is never an argument, because all users of a host can read those. */
+/**
+ * Reads the name and the token for `join` and `login`. A token is never an argument, because all users of a host can
+ * read a command's arguments.
+ */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText, textOf } from '../input/text-input.ts'
 
-/** A token is a few hundred characters. */
+/** The longest input that is accepted as a token. A real token has a few hundred characters. */
 const TOKEN_BYTES_MAX = 8 * 1024
-/** Lines of a token that a mail has wrapped and an operator pastes. */
+/** The most lines of a pasted token, which a mail program may have wrapped. */
 const TOKEN_LINES_MAX = 64
 
 export const TOKEN_FILE = {
@@ -23,13 +26,13 @@ export function checkName(flag: string, name: string): void {
 
 type Wanted = {
   readonly what: string
-  /** The command that makes one. */
+  /** The command that creates such a token. */
   readonly next: string
-  /** Whether the lines that were typed so far are all of it. */
+  /** Returns whether the lines typed so far form a complete token. */
   readonly isWhole: (text: string) => boolean
 }
 
-/** From --token-file, GODWIT_TOKEN or standard input. */
+/** Reads a token from --token-file, GODWIT_TOKEN or standard input, in that order. */
 export async function readToken(session: Session, wanted: Wanted): Promise<string> {
   const { io } = session
   const file = session.text('tokenFile')
@@ -44,7 +47,7 @@ export async function readToken(session: Session, wanted: Wanted): Promise<strin
   )
 }
 
-/** Undefined if the input is too long. */
+/** Reads a token from standard input, with a prompt on a terminal. Returns undefined if the input is too long. */
 async function fromInput({ io }: Session, { isWhole, what }: Wanted): Promise<string | undefined> {
   if (!io.stdinTty) {
     const bytes = await io.readAll(TOKEN_BYTES_MAX)

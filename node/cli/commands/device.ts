@@ -37,7 +37,7 @@ export const DEVICE_COMMANDS: readonly Command[] = [
     async run(session) {
       const { config } = await session.readConfig()
       const { scanDevices } = await import('../../drivers/qemu/devices/scan.ts')
-      // An address that is cut cannot be copied.
+      // The table ignores the terminal's width, because a truncated address cannot be copied.
       await session.showItem('found-device', await scanDevices(config.devices), {
         ...session.output,
         width: undefined,

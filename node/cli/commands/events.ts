@@ -76,7 +76,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** For each peer that is unreachable, how old the copy of its journal is. */
+/** Returns a note for each unreachable peer that says how old the copy of its journal is. */
 function staleCopies(events: readonly EventView[], nowMs: number): string[] {
   const copies = new Map(
     events.flatMap(({ copiedAt, peer, site }) => (copiedAt === null ? [] : [[`${site}/${peer}`, copiedAt]])),

@@ -1,4 +1,4 @@
-/** Commands for a fleet at one site. Typed there, they work while it is cut off. */
+/** Commands for a fleet at one site. If they are run at that site, they work even while the site is cut off. */
 import type { Params } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'

@@ -17,7 +17,10 @@ import { readBytes } from '../input/text-input.ts'
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 const OF_REGISTRIES = ['authfile', 'ca', 'insecure', 'passwordFile', 'passwordStdin', 'username']
 
-/** `container` is absent if only the content can tell. */
+/**
+ * Parses the source argument of `image import`. `container` is absent if only the file's content can show whether it is
+ * a container image.
+ */
 export async function sourceOf(session: Session): Promise<{ typed: string; container?: ContainerTerms }> {
   const typed = session.word('path')
   const named = session.text('arch')
@@ -36,7 +39,7 @@ export async function sourceOf(session: Session): Promise<{ typed: string; conta
 async function registryTerms(session: Session, typed: string): Promise<ContainerTerms> {
   const reference = parseReference(typed) ?? usage(REFERENCE_FORM)
   const file = session.text('ca')
-  // A private key in the same file stays here.
+  // Only the certificates are extracted, so that a private key in the same file is not sent to the peer.
   const ca =
     file === undefined
       ? undefined

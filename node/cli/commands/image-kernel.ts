@@ -36,7 +36,7 @@ async function makeKernel(session: Session): Promise<number> {
   const { kernelName } = await import('../../vm/kernel-disc.ts')
   const arch = session.text('arch') === 'arm64' ? 'arm64' : 'x86-64'
   const name = kernelName(arch)
-  // Without a peer the download would be in vain.
+  // Checks first that a peer answers, because the download would be wasted without one.
   await session.get('image.list', {})
   await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-kernel-'))
   session.note(`downloading Debian's packages, about ${session.has('usb') ? 90 : 40} MB`)

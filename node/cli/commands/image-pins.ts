@@ -1,4 +1,4 @@
-/** Commands that keep images on a peer, delete unused ones, or show what takes its room. */
+/** Commands that keep images on a peer, delete unused ones, or show what uses its disk space. */
 import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../input/confirmation.ts'
@@ -168,7 +168,7 @@ async function prune(session: Session): Promise<number> {
   return 0
 }
 
-/** Images that the question names. */
+/** The most images that the confirmation prompt lists by name. */
 const NAMED_MAX = 8
 
 const room = (items: readonly PruneItem[]): string =>

@@ -58,7 +58,7 @@ async function plan(session: Session, params: object): Promise<number> {
   return PARTIAL
 }
 
-/** A terabyte on a distant peer. */
+/** The timeout for estimating a download. It allows for an image of a terabyte on a distant peer. */
 const PLAN_MS = 60_000
 
 const listed = (text: string | undefined): string[] =>

@@ -206,7 +206,7 @@ async function importListed(session: Session, params: object): Promise<number> {
   )
 }
 
-/** Whether the peer could not connect without a proxy, while this command has one. */
+/** Returns whether the peer failed to connect without a proxy, while this command's environment has a proxy. */
 const lacksProxy = ({ io }: Session, error: unknown): boolean =>
   Object.entries(io.env).some(([name, value]) => /^(https?|all)_proxy$/i.test(name) && value !== '') &&
   error instanceof Error &&
@@ -234,13 +234,16 @@ async function exportImage(session: Session): Promise<number> {
   return withSkipped(await writtenByPeer(session, path, write))
 }
 
-/** Lists such as SHA256SUMS have the digits alone. */
+/**
+ * Returns the value of --checksum with its algorithm. Files such as SHA256SUMS have only the digits, so the algorithm
+ * is inferred from their length.
+ */
 function checksumOf(session: Session): string {
   const text = session.text('checksum') ?? ''
   if (/^[0-9a-f]{64}$/i.test(text)) return `sha256:${text}`
   return /^[0-9a-f]{128}$/i.test(text) ? `sha512:${text}` : text
 }
 
-/** The peer runs in another folder, so a relative path is resolved here. */
+/** Makes a relative path absolute, because the peer has another working directory. URLs are left unchanged. */
 const located = (cwd: string, typed: string): string =>
   /^(nbd\+unix:|magnet:|(https?|docker):\/\/)/i.test(typed) ? typed : resolve(cwd, typed)

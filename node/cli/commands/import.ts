@@ -1,4 +1,4 @@
-/** `godwit import`: specs for a Compose file. */
+/** `godwit import`: converts a Compose file to specs of containers. */
 import type { Command } from '../command.ts'
 
 export const IMPORT: Command = {
@@ -14,7 +14,8 @@ export const IMPORT: Command = {
       flags: '--name <name>',
       summary: "begins the names of containers and volumes; default: the file's `name`, or its folder",
     },
-    // Node itself acts on --env-file, wherever it stands.
+    // The option is not called --env-file, because Node itself acts on that flag wherever it appears in the command
+    // line.
     {
       flags: '--variables <file>',
       summary: 'values for ${NAME}; default: .env beside the file',

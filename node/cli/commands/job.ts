@@ -23,7 +23,7 @@ const FORCE = {
   flags: '--force',
   summary: 'cancel a move whose destination may run the VM, but is lost for good (unsafe)',
 } as const
-/** A disk over a slow link may take a day. */
+/** The default timeout for a job. Sending a disk over a slow link may take a day. */
 export const JOB_TIMEOUT = '24h'
 
 export const JOB_COMMANDS: readonly Command[] = [
@@ -97,7 +97,10 @@ function list(session: Session): Promise<number> {
   })
 }
 
-/** The name of a VM or image means its running job, so that would not be found once it has ended. */
+/**
+ * Resolves a job argument to an id. The name of a VM or an image refers to its running job, and so would stop matching
+ * once the job has ended.
+ */
 async function idOf(session: Session, typed: string): Promise<string> {
   if (/^[0-9A-Z]{26}$/.test(typed)) return typed
   return (await session.get('job.show', { name: typed }, START_MS)).id
@@ -113,7 +116,7 @@ async function cancel(session: Session, job: string): Promise<number> {
       ? await follow(session, asked.id, { begun: asked, isCancelled: true })
       : { job: asked }
   if ('exit' in end) return end.exit
-  // The destination of a move may have taken the VM first.
+  // The job may finish despite the cancel, for example if the destination of a move took the VM first.
   if (end.job.state === 'done')
     throw new GodwitError({
       code: 'ILLEGAL_STATE',
@@ -125,13 +128,16 @@ async function cancel(session: Session, job: string): Promise<number> {
   return 0
 }
 
-/** With `standard output`, that gets nothing else than what the job writes. */
+/**
+ * What a job needs from the command that started it. With `standard output`, the command prints nothing there except
+ * the job's data.
+ */
 export type Needs = 'command' | 'standard output'
 
 /**
  * Starts a job and waits for its end, or prints its id with --detach.
  *
- * @param needs What of this command the job reads or writes, so that it cannot go on without it.
+ * @param needs Set if the job reads or writes through this command, and so cannot continue without it.
  */
 export async function start(
   session: Session,
@@ -153,7 +159,10 @@ export async function start(
 /** The methods that answer with the id of a job. */
 type JobMethod = { [M in Method]: Answer<M> extends { readonly job: string } ? M : never }[Method]
 
-/** As `start`, for a job that does not need this command, and whose start may take all of --timeout. */
+/**
+ * Starts a job and waits for it, like `start`. It is for jobs that do not need this command, and whose start may take
+ * all of --timeout.
+ */
 export async function runJob(session: Session, method: JobMethod, params: object): Promise<number> {
   const started = await session.get(method, params)
   return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
@@ -165,7 +174,7 @@ export async function runStep(session: Session, method: JobMethod, params: objec
   return follow(session, job, { needsCommand: true })
 }
 
-/** `batch`: the job of which it is a step. */
+/** The answer to starting a job. `batch` is the parent job, if this job is a step of a batch. */
 type Started = Answer<'vm.move'> & { readonly batch?: string | undefined }
 
 export async function showStarted(session: Session, started: Started): Promise<number> {
@@ -174,7 +183,7 @@ export async function showStarted(session: Session, started: Started): Promise<n
   return 0
 }
 
-/** Until the job exists. */
+/** The timeout of the request that creates a job. */
 export const START_MS = 30_000
 
 export async function finish(

@@ -93,7 +93,7 @@ export const JOIN: Command = {
   },
 }
 
-/** Undefined if the operator does not want a new site. */
+/** Joins the mesh. Returns undefined if the site does not exist and the operator declines to create it. */
 async function join(session: Session, read: Read, token: Token, site: string): Promise<Join | undefined> {
   const [{ config }, name] = [read, nameFor(read, token)]
   const [{ joinMesh }, { encodeToken }] = await Promise.all([
@@ -120,7 +120,7 @@ async function join(session: Session, read: Read, token: Token, site: string): P
 export const nameFor = ({ config, origins }: Read, token: Token): string =>
   origins.name === 'default' ? (token.name ?? config.name) : config.name
 
-/** What the failure alone does not tell an operator who joins. */
+/** Prints advice for the failures of a join whose message does not say how to continue. */
 function advise(session: Session, failure: Failure, name: string): void {
   if (
     failure.code === 'OUTCOME_UNKNOWN' ||
@@ -148,9 +148,10 @@ function siteFor(token: Token, typed: string | undefined): string {
 }
 
 /**
- * Keeps the options, and says how to run the peer with them. A file that cannot be written does not undo the rest.
+ * Saves the options to a configuration file, and prints how to run the peer with them. If the file cannot be written,
+ * the init or join still stands.
  *
- * @returns whether they are in a new file
+ * @returns Whether the options were written to a new file.
  */
 async function nameNextStep(session: Session, read: Read): Promise<boolean> {
   const { keepOptions } = await import('../config-file.ts')
@@ -172,7 +173,10 @@ async function nameNextStep(session: Session, read: Read): Promise<boolean> {
   return false
 }
 
-/** With the flags that are not in a file. The name is in the data folder. */
+/**
+ * Returns the `godwit up` command with the flags that were not saved to a file. It omits --name, because the data
+ * folder has the name.
+ */
 function up(flags: Flags): string {
   const words = Object.entries(flags).flatMap(([flag, value]) => {
     if (value === undefined || flag === 'name') return []

@@ -1,9 +1,9 @@
-/** `--keep`, in which `m` is easily taken for months. */
+/** Checks `--keep`, in which `m` means minutes but is easily mistaken for months. */
 import { minutesIn, whyMisread, storedSpan } from '../../vm/protection.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 
-/** Refuses a rule that must mean months, and warns of one that may. */
+/** Refuses a retention rule in which `m` was certainly meant as months, and warns if it may have been. */
 export function checkKeep(session: Session): void {
   const keep = session.text('keep') ?? ''
   const why = whyMisread({ keep })

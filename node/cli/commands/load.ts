@@ -83,7 +83,7 @@ async function history(session: Session): Promise<number> {
   return 0
 }
 
-/** One item for each time, the newest last. */
+/** Converts the history of one VM or host to a row for each time, newest last. */
 function valuesOf({ endsAt, hosts, stepSeconds, vms }: HistoryView): LoadAt[] {
   const [series = {}] = [...Object.values(vms), ...Object.values(hosts)]
   const points = Math.max(0, ...Object.values(series).map((values) => values?.length ?? 0))
@@ -103,7 +103,7 @@ function valuesOf({ endsAt, hosts, stepSeconds, vms }: HistoryView): LoadAt[] {
   })
 }
 
-/** Deleted VMs have no name any more. */
+/** Returns a row for each host and VM in the history. Deleted VMs are left out, because their names are not known. */
 async function linesOf(session: Session, { hosts, vms }: HistoryView): Promise<LoadLine[]> {
   const peers = await session.get('peer.list')
   const machines = await session.get('vm.list', { whole: true })

@@ -1,4 +1,4 @@
-/** Commands for the ways into a network and its rules, `network show` and `network check`. */
+/** Commands for a network's ingress and firewall rules, and `network show` and `network check`. */
 import { ICMP_TYPES } from '../../drivers/network/rule-text.ts'
 import type { Drop } from '../../rpc/operations/network-access.ts'
 import type { Command } from '../command.ts'

@@ -1,9 +1,12 @@
-/** Reads `--nic KIND,KEY=VALUE,…` as a card of a spec. Each value is kept or refused: none replaces another. */
+/**
+ * Parses `--nic KIND,KEY=VALUE,…` into a NIC of a spec. Each value is either kept or refused, so no value silently
+ * replaces another.
+ */
 import { usage } from '../failures.ts'
 
 export type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
 
-/** What may follow the kind of a card. */
+/** The keys that may follow the kind of a NIC. */
 const KEYS = ['mac', 'vlan', 'trunks', 'address', 'gateway', 'dns', 'rate', 'model']
 
 export function nicOf(text: string): Nic {
