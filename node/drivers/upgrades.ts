@@ -1,6 +1,7 @@
 /**
- * Port: what a fleet of hosts changes on this host. The peer prepares a change, and the *updater* makes it
- * (node/cluster/peers/updater.ts). That is a process of the proven release, so it works whatever the new one does.
+ * Defines the port through which a fleet of hosts changes this host's release, configuration and operating system. The
+ * peer prepares a change, and the *updater* makes it (node/cluster/peers/updater.ts). The updater is a process of the
+ * last known-good ("proven") release, so it works even if the new release is broken.
  *
  * Invariant: the peer writes the record only while it has no `trial`, or after it has stopped the updater.
  */
@@ -8,15 +9,18 @@ import type { ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
 export type Setup = {
-  /** The id of its image; empty: a package that was installed by hand. */
+  /** The id of the release's image. It is empty for a package that was installed by hand. */
   readonly release: string
-  /** The text of the fleet's configuration file; empty: none. */
+  /** The text of the fleet's configuration file, or an empty string if there is no such file. */
   readonly config: string
-  /** The fleet's name for a state of the operating system; empty: none. */
+  /** The fleet's name for a state of the operating system, or an empty string if the fleet names no state. */
   readonly os: string
 }
 
-/** A signed revision. Hosts order revisions by `madeMs`, because a fleet that is made anew counts from 1 again. */
+/**
+ * The number and creation time of a signed revision. Hosts order revisions by `madeMs`, because a recreated fleet
+ * counts from 1 again.
+ */
 type Stamp = { readonly revision: number; readonly madeMs: number }
 
 export type Trial = Stamp & {
@@ -24,34 +28,49 @@ export type Trial = Stamp & {
   readonly to: Setup
   readonly deadlineMs: number
   readonly bakeMs: number
-  /** Of the updater, after it has begun to switch. */
+  /** The number of times that the updater has started since it began to switch this host. */
   readonly starts?: number
-  /** What has to hold again afterwards: the ids of guests that run, and whether any other peer is connected. */
+  /**
+   * The state before the change, which must hold again afterwards: the ids of the running guests, and whether any other
+   * peer was connected.
+   */
   readonly before?: { readonly guests: readonly string[]; readonly isConnected: boolean }
-  /** The id of the boot that has to end. */
+  /**
+   * The id of the boot during which a reboot became necessary. The updater reboots the host while this boot is still
+   * current.
+   */
   readonly rebootFrom?: string
   /** VMs that were moved away for a reboot, until they have moved back. */
   readonly moved?: readonly string[] | undefined
-  /** The bake of an earlier revision. It begins again if this trial gets no turn. */
+  /**
+   * The trial of an earlier revision that was still baking when this trial began. Its bake restarts if this trial does
+   * not get its turn.
+   */
   readonly interrupted?: Trial | undefined
   readonly fault?: Fault
-  /** The peer that has ordered `keeping` holds the feature level back until it restarts. */
+  /** Whether the peer that ordered the phase `keeping` holds the feature level back until it restarts. */
   readonly holdsLevel?: boolean
 }
 
-/** `isOfContact`: a cut link looks the same. */
+/**
+ * The reason why a trial failed. `isOfContact` means that the host lost contact with other peers, which a cut link
+ * would also explain.
+ */
 export type Fault = { readonly why: string; readonly isOfContact?: boolean }
 
 export type UpgradeRecord = {
-  /** The last one that has passed here. */
+  /** The latest revision that has passed its trial on this host. */
   readonly revision: number
-  /** As in `Setup`; absent while the program changes it. */
+  /**
+   * The current state of the operating system, named as in `Setup.os`. It is absent while `upgrade.osCommand` changes
+   * the system.
+   */
   readonly os?: string | undefined
-  /** The last stable revision, to which the host goes back. Its release is the proven one. */
+  /** The last stable revision, to which the host rolls back. Its release is the proven release. */
   readonly kept: Stamp & Omit<Setup, 'release'>
   readonly trial?: Trial | undefined
   readonly failed?: { readonly revision: number; readonly why: string } | undefined
-  /** A revision with which the host has lost contact once. */
+  /** A revision that was rolled back once because the host lost contact. It gets one more attempt. */
   readonly doubted?: number | undefined
   /** Why the last attempt has ended without a result. */
   readonly note?: string | undefined
@@ -63,7 +82,10 @@ export const NO_UPGRADES: UpgradeRecord = {
   kept: { revision: 0, madeMs: 0, config: '', os: '' },
 }
 
-/** The releases are ids as in `Setup`. `current`: the one that a peer starts with. */
+/**
+ * The installed releases, by image id, and the fleet's configuration. `current` is the release with which the peer
+ * starts.
+ */
 type Installed = {
   readonly current: string
   readonly proven: string
@@ -76,26 +98,41 @@ export type OsStep = 'stage' | 'try' | 'commit' | 'back'
 export type Upgrades = {
   /** The public keys of `upgrade.signers`. */
   readonly signers: readonly string[]
-  /** As Debian names it. */
+  /** The host's processor architecture, as Debian names it. */
   readonly arch: string
-  /** The feature level of the proven release, if it was below that of this one when this process started. */
+  /**
+   * The feature level of the proven release, if it was lower than the running release's level when this process
+   * started.
+   */
   readonly heldLevel: number | undefined
-  /** Where a release is written before it is staged. */
+  /** The path to which a release's archive is written before it is staged. */
   readonly archive: string
   read(): UpgradeRecord
   write(record: UpgradeRecord, done: Done<void>): void
   installed(): Installed
-  /** Makes an image of those parts of the installed release that the next one probably shares. */
+  /** Makes an image of those parts of the installed release that the next release probably shares. */
   importInstalled(done: Done<ImageId>): void
-  /** Unpacks `archive` beside the installed release. Refuses one for other processors, or one that is older and may not be. */
+  /**
+   * Unpacks `archive` beside the installed release. Refuses a release for another architecture, and an older release
+   * unless `mayBeOlder` is set.
+   */
   stage(release: string, mayBeOlder: boolean, done: Done<void>): void
-  /** For the next start of the peer. The release is the staged or the proven one. */
+  /**
+   * Selects the release and configuration for the peer's next start. The release must be the staged or the proven
+   * release.
+   */
   use(setup: Omit<Setup, 'os'>, done: Done<void>): void
-  /** Has dpkg install the current release, which is the proven one from then on. A return to the present setup then needs no room. */
+  /**
+   * Has dpkg install the current release, which thereby becomes the proven release. A later rollback to the present
+   * setup then needs no disk space.
+   */
   keep(done: Done<void>): void
-  /** Absent without `upgrade.osCommand`. */
+  /** Runs one step of an operating system change. It is absent if `upgrade.osCommand` is not configured. */
   readonly changeOs?: (step: OsStep, os: string, done: Done<{ needsReboot: boolean }>) => void
-  /** `restart-peer` ends once the old peer has, and does not wait for the new one. */
+  /**
+   * Controls the host's services. `restart-peer` completes once the old peer has exited, and does not wait for the new
+   * peer.
+   */
   control(action: 'start-updater' | 'stop-updater' | 'restart-peer' | 'reboot', done: Done<void>): void
 }
 

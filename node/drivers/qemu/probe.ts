@@ -1,7 +1,7 @@
 /**
  * Finds the accelerator that runs guests on this host, KVM or TCG, by running a tiny guest under each. Nested and
- * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. That KVM works is
- * cached for one boot and QEMU version; no other result is, because its cause may pass.
+ * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. A working KVM is
+ * cached for the current boot and QEMU version. No other result is cached, because its cause may be temporary.
  */
 import { constants } from 'node:fs'
 import { access, mkdtempDisposable, readFile, writeFile } from 'node:fs/promises'
@@ -18,24 +18,31 @@ import { mainArch, mainProgram } from './architectures.ts'
 
 export type Probed = {
   readonly accelerator: Accelerator | 'none'
-  /** Why a better accelerator is not used; empty for KVM. */
+  /** The reason why no better accelerator is used. It is empty for KVM. */
   readonly why: string
 }
 
-/** Time for the guest to write its byte under TCG. An idle host needs 0.1 s, one that boots has needed 2.4 s. */
+/**
+ * The time that the test guest gets to write its byte under TCG. That takes 0.1 s on an idle host, and has taken 2.4 s
+ * on a booting host.
+ */
 const TCG_MS = 20_000
-/** KVM is used unless it needs more than this many times what TCG took; it gets KVM_MS_MIN at least. */
+/**
+ * KVM is rejected if the test guest takes more than this many times as long as under TCG. KVM always gets at least
+ * KVM_MS_MIN.
+ */
 const KVM_SLOWER_MAX = 4
 const KVM_MS_MIN = 1_000
 const VERSION_MS = 10_000
 
-/** Earlier versions have kept other accelerators there, too. */
+/** The content of the cache file. Only `kvm` is accepted, because earlier releases also cached other results. */
 const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.literal('kvm') })
 
 /**
- * Takes seconds when /dev/kvm exists and does not work, tens of milliseconds when the result is cached.
+ * Returns the best accelerator that works on this host. It takes seconds if /dev/kvm exists but does not work, and tens
+ * of milliseconds if the result is cached.
  *
- * @param cache Path of the cache file.
+ * @param cache The path of the cache file.
  */
 export async function probe(cache: string, signal?: AbortSignal): Promise<Probed> {
   let version: string
@@ -60,7 +67,10 @@ export async function probe(cache: string, signal?: AbortSignal): Promise<Probed
   return probed
 }
 
-/** @param said The first line of `--version`. */
+/**
+ * Returns a message if the installed QEMU is too old.
+ * @param said The first line of `--version`.
+ */
 export function whyTooOld(said: string): string | undefined {
   const [found] = /\d+\.\d+(\.\d+)?/.exec(said) ?? []
   if (found === undefined || found.localeCompare(QEMU_MIN, 'en', { numeric: true }) >= 0) return undefined
@@ -101,7 +111,7 @@ function probeDisk(): Uint8Array {
   return disk
 }
 
-/** Does the same with the serial port of the machine `virt`. */
+/** A minimal arm64 firmware that writes `!` to the serial port of the machine `virt`, and then loops. */
 const ARM64_FIRMWARE = Uint32Array.of(
   0xd2a1_2000, // mov x0, 0x9000000
   0x5280_0421, // mov w1, '!'
@@ -109,7 +119,7 @@ const ARM64_FIRMWARE = Uint32Array.of(
   0x1400_0000, // b to itself
 )
 
-/** How long a guest took to write its byte, or why it did not. */
+/** Boots the test guest. Returns how long it took to write its byte to the serial port, or why it failed. */
 async function bootTime(
   accelerator: Accelerator,
   disk: string,

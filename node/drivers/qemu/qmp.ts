@@ -10,14 +10,23 @@ import { qemuFailure } from '../common/failures.ts'
 import { readLines } from '../common/sockets.ts'
 import { within } from '../common/waits.ts'
 
-/** The longest answer is a list of block nodes with their bitmaps: some KiB for each of DISKS_MAX disks. */
+/**
+ * The longest QMP line that is accepted. The largest answer lists the block nodes with their bitmaps, some KiB for each
+ * of DISKS_MAX disks.
+ */
 const LINE_BYTES_MAX = 4 * 1024 * 1024
-/** QEMU answers from its main loop, which may block for seconds while a disk is written. */
+/**
+ * The default timeout of a command. QEMU answers from its main loop, which may block for seconds while a disk is
+ * written.
+ */
 const COMMAND_MS = 10_000
-/** QEMU reads nothing more while eight commands wait, not even one that it would carry out at once. */
+/**
+ * The most commands in flight. With eight queued commands QEMU stops reading, so even an out-of-band command would not
+ * get through.
+ */
 const SENT_MAX = 7
 
-/** The greeting, an event, or an answer. */
+/** A message from QEMU: the greeting, an event, or the answer to a command. */
 const messageSchema = z.object({
   QMP: z.object({ capabilities: z.array(z.string()).default([]) }).optional(),
   event: z.string().optional(),
@@ -33,16 +42,19 @@ type Message = z.infer<typeof messageSchema>
 export type QmpEvent = {
   readonly name: string
   readonly data: Record<string, unknown>
-  /** When it happened, as `performance.now` counts. A busy peer reads it later. */
+  /** The time of the event on the `performance.now` clock. A busy peer may read the event later than that. */
   readonly atMs: number
 }
 
 export type Qmp = {
-  /** Rejects with HYPERVISOR and QEMU's message when QEMU refuses or ends, with TIMEOUT when it does not answer. */
+  /**
+   * Executes a command. Rejects with HYPERVISOR and QEMU's message if QEMU refuses or exits, and with TIMEOUT if it
+   * does not answer.
+   */
   execute(command: string, args?: Record<string, unknown>, timeoutMs?: number): Promise<unknown>
-  /** Out of band: also while QEMU's main loop is blocked. Few commands allow that. */
+  /** Executes a command out of band, which works even while QEMU's main loop is blocked. Only a few commands allow that. */
   executeAtOnce(command: string, args?: Record<string, unknown>): Promise<unknown>
-  /** @returns Ends the calls of `handler`. */
+  /** Subscribes to QEMU's events, and returns the function that unsubscribes. */
   onEvent(handler: (event: QmpEvent) => void): () => void
   /** Settles when the connection is closed, by either side. */
   readonly closed: Promise<void>
@@ -65,7 +77,10 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
   greeting.promise.catch(() => {})
   let fault = 'QEMU has closed its connection'
   let nextId = 1
-  /** Commands that QEMU has not answered, also after their timeout, and those that wait for them. */
+  /**
+   * The ids of the commands that QEMU has not answered, including commands that have timed out. Further commands wait
+   * in `unsent`.
+   */
   const sent = new Set<number | undefined>()
   const unsent: { readonly id: number; readonly line: string }[] = []
   const sendMore = (): void => {
@@ -138,7 +153,7 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
   }
 }
 
-/** Resolves with the next event of that name that has these values in its data. After `signal` it never does. */
+/** Resolves at the next event `name` whose data contains `values`. Once `signal` has aborted, the promise never settles. */
 export function nextEvent(qmp: Qmp, name: string, values: object, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const stop = qmp.onEvent((event) => {
@@ -159,7 +174,10 @@ function parse(line: string): Message | undefined {
   }
 }
 
-/** QEMU stamps events by the wall clock, which may be set. So only an event's age is taken from it. */
+/**
+ * Converts an event's timestamp to the `performance.now` clock. QEMU uses the wall clock, which may be stepped, so only
+ * the event's age is taken from the timestamp.
+ */
 function timeOf({ timestamp }: Message): number {
   const stampMs = timestamp === undefined ? -1 : timestamp.seconds * 1e3 + timestamp.microseconds / 1e3
   return performance.now() - (stampMs < 0 ? 0 : Math.max(0, Date.now() - stampMs))

@@ -1,6 +1,6 @@
 /**
- * Whether a guest runs, from what QEMU reports and what its record adds. QEMU pauses a guest that cannot write because its disk is full; this file
- * also tells when such a guest may go on.
+ * Derives a guest's run state from QEMU's status and the machine record. Also decides when a guest may resume after
+ * QEMU has paused it for a full disk.
  */
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
@@ -9,7 +9,7 @@ import { hasRoomForGuest } from './disks/merging/reserve.ts'
 import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
-/** Without an answer in this time the guest keeps the state that is known. */
+/** The timeout for a status query. If QEMU does not answer in time, the guest keeps its last known state. */
 const STATUS_MS = 2_000
 
 export type RunState = Pick<Machine, 'state' | 'paused' | 'arrived'>
@@ -24,7 +24,7 @@ const blocksSchema = z.array(
   }),
 )
 
-/** By QEMU's name of the state. A state that is not listed lasts until a command ends it. */
+/** The pause reason for each QEMU run state. A pause in an unlisted state lasts until a command ends it. */
 const REASONS: Readonly<Record<string, PauseReason>> = {
   suspended: 'asleep',
   watchdog: 'watchdog',
@@ -38,19 +38,22 @@ const WAITING = new Set(['inmigrate', 'paused', 'prelaunch'])
 
 type Recorded = Pick<MachineRecord, 'arrival' | 'paused' | 'isTakenBack'>
 
-/** @param status QEMU's name of the state. The record may be one step behind it, because the peer died before it could write. */
+/**
+ * Combines QEMU's run state with the machine record.
+ * @param status QEMU's name of the state. The record may be one step behind, if the peer died before it could write.
+ */
 export function stateFrom(status: string, { arrival, paused, isTakenBack }: Recorded): RunState {
   if (status === 'running') return RUNNING
   if (arrival !== undefined && (arrival.isWaking !== true || WAITING.has(status)))
     return { state: 'held', arrived: arrival.m }
-  // Another host has its memory too.
+  // A guest that has been sent is held, because another host has its memory too.
   if (status === 'postmigrate' && isTakenBack !== true) return { state: 'held', ...(paused && { paused }) }
-  // The pause of a live move: the guest runs again, here or there.
+  // The downtime of a live move counts as running, because the guest will resume on one of the two hosts.
   if (status === 'finish-migrate' && paused === undefined) return RUNNING
   return { state: 'paused', paused: REASONS[status] ?? paused ?? 'operator' }
 }
 
-/** Undefined when QEMU does not answer. */
+/** Queries a guest's run state. Returns undefined if QEMU does not answer. */
 export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunState | undefined> {
   try {
     const state = stateFrom(await statusOf(qmp), record())
@@ -70,10 +73,16 @@ export async function hasRoom(qmp: Qmp): Promise<boolean> {
   return true
 }
 
-/** The guest may write through a filter or a pair (pairing/link-nodes.ts). */
+/**
+ * Returns the disk slot in the name of any block node, since the guest may write through a filter or a quorum
+ * (pairing/link-nodes.ts).
+ */
 const slotOf = (node: string): number => Number(/\d+/.exec(node)?.[0])
 
-/** Their files. `query-block` describes a disk with a base in JSON, so the file's own node is asked (layouts/parts.ts). */
+/**
+ * Returns the overlay paths of the disks that have run out of space. `query-block` gives a JSON description instead of
+ * a path for a disk with a base, so the path comes from the file node (layouts/parts.ts).
+ */
 async function fullDisks(qmp: Qmp): Promise<string[]> {
   const blocks = blocksSchema.parse(await qmp.execute('query-block', {}, STATUS_MS))
   const full = blocks.flatMap(({ inserted, 'io-status': status }) =>

@@ -1,8 +1,9 @@
 /**
- * The memory of a snapshot: QEMU's migration of a stopped guest, stored as an image (memory-image.ts), and loaded again.
+ * Saves and loads the memory of a snapshot. The migration stream of the paused guest is stored as an image
+ * (memory-image.ts).
  *
- * Invariant: memory is loaded only over the disks that it was saved with. `resume.json` in the machine folder asks for it. That file is
- * written while the VM has no disks, and is deleted, synced, before any guest runs on them.
+ * Invariant: memory is loaded only over the disks that it was saved with. `resume.json` in the machine folder requests
+ * the load. That file is written while the VM has no disks, and is durably deleted before any guest runs on them.
  */
 import { type FileHandle, mkdir, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
@@ -32,15 +33,18 @@ import { migrationOf, setCapabilities, usePlainStream } from './transfer/migrati
 import { unlessAborted, within } from '../common/waits.ts'
 import type { OnProgress } from '../common/work.ts'
 
-/** Without a byte from or to QEMU. */
+/** A save or load fails when no byte has passed to or from QEMU for this long. */
 const STALL_MS = 30_000
-/** Stays free beside the memory, so that no guest is paused for a full disk. */
+/** The disk space that must stay free in addition to the saved memory, so that no guest is paused for a full disk. */
 const SPARE_BYTES = 256 * 1024 ** 2
 const RESUME = 'resume.json'
 
 const sizeSchema = z.object({ 'base-memory': z.number(), 'plugged-memory': z.number().default(0) })
 
-/** @throws GodwitError DISK_FULL unless the folder has room for the memory, in a temporary file and in the store. */
+/**
+ * Checks that the folder has space for the guest's memory twice: in a temporary file and in the store.
+ * @throws GodwitError DISK_FULL
+ */
 export async function checkRoom(qmp: Qmp, folder: string): Promise<void> {
   const size = sizeSchema.parse(await qmp.execute('query-memory-size-summary'))
   if ((await freeBytes(folder)) < 2 * (size['base-memory'] + size['plugged-memory']) + SPARE_BYTES)
@@ -49,7 +53,10 @@ export async function checkRoom(qmp: Qmp, folder: string): Promise<void> {
 
 type Source = { readonly name: string; readonly qmp: Qmp; readonly memorySocket: string }
 
-/** Into a file first, because the guest is stopped meanwhile, and the store compresses. The caller ends a migration that is left. */
+/**
+ * Saves a paused guest's memory to a temporary file. Writing straight to the store would prolong the pause, because the
+ * store compresses. After a failure the caller must cancel the migration.
+ */
 export async function saveMemory(
   { memorySocket, name, qmp }: Source,
   file: FileHandle,
@@ -115,7 +122,10 @@ export async function storeMemory(
   return { image: manifest.image, bytes: manifest.bytes }
 }
 
-/** `after`: the newest start on this host by then. An earlier version starts guests without deleting the file. */
+/**
+ * The content of resume.json. `after` is the epoch of the VM's latest start on this host when the file was written. It
+ * reveals a later start by an older release, which does not delete the file.
+ */
 const resumeSchema = z.object({ image: z.string(), spec: z.string(), after: z.string() })
 
 const newestStart = async (folder: MachineFolder): Promise<string> => String(await newestEpoch(folder))
@@ -127,13 +137,17 @@ export async function expectMemory(folder: MachineFolder, saved: Parameters<Resu
   await writeWhole(folder.file(RESUME), (file) => file.writeFile(text))
 }
 
-/** The image from which this start goes on. Undefined if the guest boots, as it does with other hardware. */
+/**
+ * Returns the memory image from which this start resumes. Returns undefined if the guest must boot, for example because
+ * its hardware has changed.
+ */
 export async function expectedMemory(
   folder: MachineFolder,
   machine: QemuMachine,
 ): Promise<string | undefined> {
   const saved = await readJson(folder.file(RESUME), resumeSchema, (text) => JSON.parse(text))
-  // The machine has the user data, which a stored spec only names.
+  // `cloudInit` is left out of the comparison, because the machine's spec contains the user data, and a stored spec
+  // only refers to it.
   const changed = saved && changedKeys(specOf(saved), { ...machine.spec, cloudInit: specOf(saved).cloudInit })
   if (changed?.atNextStart.length === 0 && saved?.after === (await newestStart(folder))) return saved.image
   await forgetMemory(folder)
@@ -179,7 +193,8 @@ async function load(guest: Guest, stores: Stores, image: string, onProgress: OnP
     const socket = await connectTo(path)
     socket.on('drain', progressed).on('drain', () => onProgress(socket.bytesWritten, 0))
     let fault: unknown
-    // QEMU may close its end once it has the devices: it does not need their description, which follows.
+    // A write error counts only if the load fails. QEMU may close the socket after the device state, because it does
+    // not need the description that follows.
     pipeline(memoryStream(content), socket).catch((error: unknown) => (fault = error))
     if (await Promise.race([loaded, qmp.closed]).finally(() => socket.destroy())) return
     throw fault instanceof GodwitError ? fault : qemuFailure(name, 'its QEMU has ended')

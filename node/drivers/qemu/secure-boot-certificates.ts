@@ -1,6 +1,8 @@
 /**
- * Microsoft's public certificates of 2023 for Secure Boot, as DER. Those of 2011, which are all that many builds of OVMF have, expire in
- * 2026. From PreSignedObjects of github.com/microsoft/secureboot_objects: Copyright (C) Microsoft Corporation, BSD-2-Clause-Patent.
+ * Microsoft's public certificates of 2023 for Secure Boot, as DER. The certificates of 2011, which are all that many
+ * builds of OVMF have, expire in
+ * 2026. From PreSignedObjects of github.com/microsoft/secureboot_objects: Copyright (C) Microsoft Corporation,
+ *       BSD-2-Clause-Patent.
  */
 export const CERTIFICATES_2023: Readonly<Record<string, readonly string[]>> = {
   KEK: [

@@ -1,6 +1,7 @@
 /**
- * Turns Secure Boot on and off in a guest's UEFI variables, and keeps its boot entries. Pure. Firmware checks signatures exactly while it has
- * a platform key (PK), whichever build it is.
+ * Turns Secure Boot on and off in a guest's UEFI variables, and keeps its boot entries. The code is pure. Every
+ * firmware build checks signatures if and only if it has a platform key (PK). The variable MARK records that Godwit has
+ * turned Secure Boot on.
  *
  *   the spec   the variables   what happens
  *   on         no mark or PK   they get the mark, and the keys of the template that they lack
@@ -12,18 +13,18 @@ import { CERTIFICATES_2023 } from './secure-boot-certificates.ts'
 
 const MARK = 'GodwitSecureBoot'
 const KEYS = ['PK', 'KEK', 'db', 'dbx']
-/** Of EDK2's menu. */
+/** The UEFI variables behind the Secure Boot switches in EDK2's setup menu. */
 const SWITCHES = ['SecureBootEnable', 'CustomMode']
 
 /** EDK2's store of authenticated variables follows the header of a firmware volume. */
 const STORE = { at: 72, sizeAt: 88, first: 100, guid: '782cf3aa7b949a43a1802e144ec37792' }
 const HEADER = { bytes: 60, magic: 0x55aa, state: 2, attributes: 4, nameBytes: 36, dataBytes: 40, vendor: 44 }
-/** The second counts until its successor is complete. */
+/** The states in which a variable is valid. A variable that is being replaced counts until its successor is complete. */
 const STATE = { added: 0x3f, beingReplaced: 0x3e }
-/** Non-volatile, and hidden from the operating system. */
+/** The attributes of the marker variable: non-volatile, and hidden from the operating system. */
 const MARK_ATTRIBUTES = 3
 const ERASED = 0xff
-/** Of an EFI_SIGNATURE_LIST: the GUIDs of its type and of its owner. */
+/** The header size of an EFI_SIGNATURE_LIST, and the GUIDs of its type (X.509) and owner (Microsoft). */
 const LIST = {
   headBytes: 28,
   x509: 'a159c0a5e494a74a87b5ab155c2bf072',
@@ -32,7 +33,10 @@ const LIST = {
 
 type Variable = { readonly name: string; readonly bytes: Buffer }
 
-/** @returns `flash` itself where nothing changes; undefined when it is not of the template's kind, or has no room for the keys. */
+/**
+ * Returns the variables with Secure Boot turned on, or `flash` itself if nothing changes. Returns undefined if `flash`
+ * has another format than the template, or no space for the keys.
+ */
 export function withSecureBoot(flash: Buffer, template: Buffer): Buffer | undefined {
   const own = variablesOf(flash)
   if (own === undefined || flash.length !== template.length) return undefined
@@ -51,7 +55,10 @@ export function withoutSecureBoot(flash: Buffer): Buffer {
   return (own.some(({ name }) => name === MARK) ? holding(flash, kept) : undefined) ?? flash
 }
 
-/** Of imported variables. The firmware's menu turns the checks off, and keeps the keys. */
+/**
+ * Returns whether imported UEFI variables have Secure Boot enabled. A platform key is not proof enough, because the
+ * firmware's menu can turn the checks off and keep the keys.
+ */
 export function checksSignatures(flash: Buffer): boolean {
   const named = (name: string): Buffer | undefined =>
     variablesOf(flash)?.findLast((each) => each.name === name)?.bytes
@@ -59,7 +66,10 @@ export function checksSignatures(flash: Buffer): boolean {
   return named('PK') !== undefined && choice?.[HEADER.bytes + choice.readUInt32LE(HEADER.nameBytes)] !== 0
 }
 
-/** Appends a signature list for each that it lacks. Keys that a guest has already are left alone: BitLocker measures them. */
+/**
+ * Appends a signature list for each 2023 certificate that a template's variable lacks. A guest's existing keys are
+ * never changed, because BitLocker measures them.
+ */
 function withNewCertificates({ bytes, name }: Variable): Variable {
   const end = HEADER.bytes + bytes.readUInt32LE(HEADER.nameBytes) + bytes.readUInt32LE(HEADER.dataBytes)
   const lists = lacking({ bytes, name }).map((der) => {
@@ -88,7 +98,10 @@ export const lacksNewCertificates = (template: Buffer): boolean =>
 const endOf = (flash: Buffer): number => Math.min(flash.length, STORE.at + flash.readUInt32LE(STORE.sizeAt))
 const aligned = (bytes: number): number => Math.ceil(bytes / 4) * 4
 
-/** The guest may have written anything. */
+/**
+ * Parses the variable store, or returns undefined for an unknown format. The content is untrusted, because the guest
+ * may have written anything.
+ */
 function variablesOf(flash: Buffer): Variable[] | undefined {
   if (flash.length < STORE.first || flash.toString('hex', STORE.at, STORE.sizeAt) !== STORE.guid)
     return undefined
@@ -124,7 +137,7 @@ function mark(): Variable {
   bytes.writeUInt32LE(MARK_ATTRIBUTES, HEADER.attributes)
   bytes.writeUInt32LE(name.length, HEADER.nameBytes)
   bytes.writeUInt32LE(1, HEADER.dataBytes)
-  // Its 16 letters serve as the GUID.
+  // The 16 letters of the marker's name serve as its vendor GUID.
   bytes.write(MARK, HEADER.vendor)
   name.copy(bytes, HEADER.bytes)
   return { name: MARK, bytes }

@@ -1,6 +1,6 @@
 /**
- * Asks a guest to shut down: through its agent where one runs, otherwise by its power button. A desktop may answer the button with a dialog,
- * or by going to sleep.
+ * Asks a guest to shut down: through its agent where one runs, otherwise by its power button. The agent is preferred,
+ * because a desktop may answer the button with a dialog, or by going to sleep.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
@@ -11,20 +11,23 @@ import { POLL_MS } from '../common/waits.ts'
 
 /** A guest ignores its power button until its ACPI driver runs, so the button is pressed again: soon at first, then less often. */
 const PRESS_MS = { min: 250, max: 2_000 }
-/** An agent does not answer a shutdown that it has begun. After this time the button is pressed as well. */
+/**
+ * The time after a shutdown request to the agent at which the power button is pressed too. The agent does not confirm a
+ * shutdown that it has begun.
+ */
 const AGENT_MS = 10_000
 
 type Asked = {
   readonly process: ProcessId
   readonly agent: Pick<GuestAgent, 'execute'>
-  /** False: an agent that has failed is asked again. */
+  /** Whether the guest reacts to its power button. If it does not, a failed request to the agent is repeated instead. */
   readonly hasButton?: boolean
   readonly qmp: () => Pick<Qmp, 'execute'> | undefined
   /** Wakes the guest if it is asleep. */
   readonly wakeUp: () => Promise<void>
 }
 
-/** @returns Whether the guest's process has ended within `graceMs`. */
+/** Asks a guest repeatedly to shut down, and returns whether its process has ended within `graceMs`. */
 export async function shutDown(
   graceMs: number,
   { process, agent, hasButton = true, qmp, wakeUp }: Asked,
@@ -49,7 +52,7 @@ export async function shutDown(
     if (now >= askAt) {
       askAt = now + waitMs
       waitMs = Math.min(waitMs * 2, PRESS_MS.max)
-      // Fails when the guest ends at this moment, which the loop's condition notices.
+      // The request fails if the guest ends at this moment. The loop's condition notices that.
       await ask().catch(() => {})
     }
     await sleep(POLL_MS)

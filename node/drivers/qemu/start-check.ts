@@ -1,8 +1,9 @@
 /**
- * What a guest of QEMU needs of its host, apart from its disks. Each start runs this check first, and a standby runs it to learn whether it
- * could take a VM over (`Driver.checkStart`). It changes nothing.
+ * Checks that a host has everything that a QEMU guest needs, apart from its disks. Each start runs this check first,
+ * and a standby runs it to learn whether it could take a VM over (`Driver.checkStart`). It changes nothing.
  *
- * Invariant: a start refuses a host for no other lasting reason. A new refusal goes here, or a standby would be armed in spite of it.
+ * Invariant: this check covers every lasting reason for which a start refuses a host. Add any new reason here, or a
+ * standby that cannot start the VM would be armed.
  */
 import { archOf } from '../../vm/hardware.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -14,7 +15,10 @@ import type { Devices } from './devices/on-demand.ts'
 import { requireFirmware } from './firmware.ts'
 import type { Probed } from './probe.ts'
 
-/** @param probed Undefined while the first probe runs. */
+/**
+ * Throws if this host cannot start a guest with this spec.
+ * @param probed The result of the accelerator probe, or undefined while the first probe runs.
+ */
 export async function checkStart(
   spec: VmSpec,
   probed: Probed | undefined,

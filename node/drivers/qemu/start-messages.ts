@@ -3,7 +3,7 @@
 import { listFeatures } from '../../vm/cpu-levels.ts'
 import { QEMU_MIN } from './command-line.ts'
 
-/** A line of QEMU may begin with the names of the VM and of its program. */
+/** Matches the prefix of QEMU's messages: an optional VM name, and the name of the program. */
 export const LINE_PREFIX = /^(?:\S+: )?qemu-system-\w+: /
 
 type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
@@ -37,7 +37,7 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
     ([, address]) =>
       `its host cannot isolate the PCI device ${address}: switch on interrupt remapping in the setup of the machine`,
   ],
-  // QEMU follows its message with this advice.
+  // The last line of the log may be only the advice that QEMU prints after this error, so the advice is matched too.
   [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],
   [
     /doesn't support requested features/,
@@ -50,7 +50,10 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
   ],
 ]
 
-/** @param log All lines of this start. */
+/**
+ * Returns a plain explanation of QEMU's error line, or the line without its prefix if the error is unknown.
+ * @param log All lines that QEMU has printed during this start.
+ */
 export function explained(line: string, vm: string, log: readonly string[] = []): string {
   for (const [pattern, explain] of ROWS) {
     const found = pattern.exec(line)

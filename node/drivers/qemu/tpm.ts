@@ -1,13 +1,20 @@
 /**
- * A guest's TPM is swtpm, a child of its QEMU. It has QEMU's user, view of the host and control group, and the kernel kills it when QEMU ends.
- * The two share a pair of sockets, so no other process can reach the TPM. It inherits the keeper's lock, so two never share a state.
+ * Runs swtpm as a guest's TPM. swtpm is a child of QEMU, with the same user, mount namespace and control group, and the
+ * kernel kills it when QEMU ends. The two processes share a socket pair, so no other process can reach the TPM. swtpm
+ * inherits the keeper's lock, so two instances never share a state.
  */
 import type { Arch } from '../../vm/hardware.ts'
 
-/** Beside those of node/drivers/network/taps.ts. */
+/**
+ * The file descriptor of the socket between QEMU and swtpm. It must differ from the descriptors in
+ * node/drivers/network/taps.ts.
+ */
 const DESCRIPTOR = 19
 
-/** FOLDER PROGRAM ARGUMENT... Not a file, because the guest's user may not see the files of Godwit. */
+/**
+ * A Perl script with the arguments FOLDER PROGRAM ARGUMENT..., which forks swtpm and then executes PROGRAM. It is
+ * inline, because the guest's user may be unable to read Godwit's files.
+ */
 const STARTER = `
   use POSIX; use Socket;
   my ($folder, $parent) = (shift, $$);
@@ -20,7 +27,7 @@ const STARTER = `
     qw(swtpm socket --tpm2 --tpmstate dir=.,mode=0600 --ctrl type=unixio,clientfd=${DESCRIPTOR});
 `
 
-/** The words before QEMU in a launch. */
+/** Returns the command prefix that starts swtpm before QEMU. */
 export const tpmStarter = (folder: string): string[] => ['perl', '-e', STARTER, '--', folder]
 
 export const tpmDevice = (arch: Arch): string[] =>

@@ -1,6 +1,7 @@
 /**
- * Whether the kernel may move a guest's packets (vhost-net). Up to layout 3 a card has every feature that its host has, and an older kernel
- * cannot continue a guest that uses a newer one. QEMU itself can, so it serves such a guest until its next start.
+ * Decides whether the kernel may move a guest's packets (vhost-net). Up to layout 3 a NIC has every feature that its
+ * host supports, and an older kernel cannot take over a guest that uses a newer feature. QEMU's own backend can, so it
+ * serves such a guest until its next start.
  */
 import { constants } from 'node:fs'
 import { access } from 'node:fs/promises'
@@ -15,7 +16,11 @@ const ASK = `open my $it, '+<', '${VHOST}' or die; ioctl $it, ${VHOST_GET_FEATUR
 
 let ofKernel: Promise<string[]> | undefined
 
-/** `cards`: those of NEWER that the guest is offered. @param isArriving Its memory comes from a machine with `machine.cards`, or with any. */
+/**
+ * Returns whether the guest gets vhost-net, and in `cards` the features from NEWER that the guest is offered.
+ * @param isArriving Whether the guest's memory comes from another machine. That machine offered the features in
+ * `machine.cards`, or possibly all of them if that field is absent.
+ */
 export async function cardsOn(
   { cards = Object.keys(NEWER), spec: { machine = 1 } }: QemuMachine,
   isPossible: boolean,

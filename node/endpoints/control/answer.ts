@@ -17,7 +17,7 @@ export function answer(peer: Peer, log: Log, method: string, params: unknown): P
   if (!checked.ok) return Promise.resolve(checked)
   return new Promise((resolve) => {
     try {
-      // Clients of any version read text, not codes.
+      // Coded reasons in a failure are spelled out as text, which clients of every version can read.
       peer.ask(method, checked.value, (outcome) =>
         resolve(outcome.ok ? outcome : failed(spelled(outcome.failure) as Failure)),
       )
@@ -31,13 +31,13 @@ export function answer(peer: Peer, log: Log, method: string, params: unknown): P
   })
 }
 
-/** With the defaults of those that are missing. */
+/** Validates the parameters of a request, and fills in the defaults of missing parameters. */
 export function checkParams(method: Method, params: unknown): Outcome<unknown> {
   const checked = OPERATIONS[method].params.safeParse(params ?? {})
   return checked.success ? ok(checked.data) : failed(misuse(method, checked.error.issues[0]))
 }
 
-/** The first invalid parameter. */
+/** Returns the USAGE failure that describes the first invalid parameter. */
 function misuse(method: string, issue: z.core.$ZodIssue | undefined): Failure {
   const at = issue?.path.map(String).join('.') ?? ''
   const text = lowerFirst(issue?.message ?? 'is invalid')

@@ -9,20 +9,23 @@ export type Answered<T = unknown> = { readonly value: T; readonly asOf: string }
 
 export type ControlClient = {
   readonly hello: Hello
-  /** Fails with TIMEOUT, or with DAEMON_UNREACHABLE if the connection is lost. */
+  /** Sends a request to the peer. Fails with TIMEOUT, or with DAEMON_UNREACHABLE if the connection is lost. */
   ask(method: string, params: unknown, timeoutMs: number): Promise<Outcome<Answered>>
-  /** By either end. */
+  /** Returns whether either end has closed the connection. */
   isClosed(): boolean
   close(): void
 }
 
-/** A local socket answers at once, unless the host is overloaded. */
+/** The timeout for the peer's hello. A local socket answers at once, unless the host is overloaded. */
 const CONNECT_MS_MAX = 5_000
 
 /** Where a peer takes commands: the path of its socket, or a connection from another machine. */
 export type Endpoint = string | { readonly name: string; open(): Promise<Socket> }
 
-/** @throws GodwitError if the connection cannot be opened. */
+/**
+ * Opens a connection to a peer's control endpoint.
+ * @throws GodwitError if the connection cannot be opened.
+ */
 export const openEndpoint = (endpoint: Endpoint): Socket | Promise<Socket> =>
   typeof endpoint === 'string' ? connect(endpoint) : endpoint.open()
 
@@ -44,7 +47,7 @@ function greet(socket: Socket, path: string, version: string): Promise<Outcome<C
       clearTimeout(timer)
       socket.destroy()
       for (const finish of waiting.values()) finish(failed(failure))
-      // Without effect after the hello.
+      // This has no effect after the hello, which has already resolved the promise.
       resolve(failed(failure))
     }
     const timer = setTimeout(() => end(lost), CONNECT_MS_MAX)
@@ -114,11 +117,14 @@ function client(
   }
 }
 
-/** The lines before frames or the bytes of a file are short. The longest lists the peers of a mesh. */
+/**
+ * The longest JSON line that may precede frames or file data on a connection. The longest real line lists the peers of
+ * a mesh.
+ */
 const FIRST_BYTES_MAX = 1024 * 1024
 
 /**
- * The value of the only answer on a connection. What follows it stays in the socket, which is paused.
+ * Reads the only answer on a connection and returns its value. Any following data stays in the socket, which is paused.
  *
  * @throws GodwitError the peer's failure, `lost` if the connection ends first, or TIMEOUT
  */

@@ -1,10 +1,13 @@
-/** The envelope around every answer of the CLI and the status endpoint, and the one around a failure. */
+/** Builds the JSON envelopes around the answers and failures of the CLI and the status endpoint. */
 import { RULES } from '../../../protocols/error-rules.ts'
 import { describeFailure, exitOf, type Failure, nextStep } from '../../../protocols/errors.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 import type { SCHEMA_VERSION } from '../../rpc/views.ts'
 
-/** A copy, because views.ts loads zod, which the CLI does not need. The type keeps both equal. */
+/**
+ * A copy of SCHEMA_VERSION, because importing views.ts would load zod, which the CLI does not need. The type keeps both
+ * values equal.
+ */
 export const SCHEMA: typeof SCHEMA_VERSION = 1
 
 export type Envelope = {
@@ -12,11 +15,11 @@ export type Envelope = {
   readonly kind: string
   readonly items?: readonly unknown[]
   readonly item?: unknown
-  /** Only if more items follow: the value for `--page-token`. */
+  /** The value for `--page-token`. It is present only if more items follow. */
   readonly nextPageToken?: string
   readonly warnings: readonly string[]
   readonly asOf: string
-  /** Age of its oldest value that came by gossip. */
+  /** The age of the oldest value in the answer that came by gossip. */
   readonly staleMs: number
 }
 
@@ -37,7 +40,7 @@ export function envelope(kind: string, answer: unknown, asOf: string): Envelope 
   const items: readonly unknown[] = list ? answer : [answer]
   const ages = items.map(ageOf)
   const staleMs = Math.max(0, ...ages)
-  // Replicated state is stale without a leader, whatever its age.
+  // An item's own `stale` flag takes precedence, because replicated state without a leader is stale at any age.
   const stale = items.filter((item, at) => isStale(item) ?? (ages[at] ?? 0) > STALE_MS).length
   const warnings =
     stale === 0
@@ -53,21 +56,24 @@ export function envelope(kind: string, answer: unknown, asOf: string): Envelope 
 export function errorEnvelope(failure: Failure, peer: string): ErrorEnvelope {
   const { code, ...details } = failure
   if (!Object.hasOwn(RULES, code)) {
-    // The code of a newer peer.
+    // An unknown code comes from a newer peer, so the code itself serves as the message.
     return { schema: SCHEMA, kind: 'error', code, exit: 1, message: code, peer, next: '', details }
   }
   const [exit, message, next] = [exitOf(failure), describeFailure(failure), nextStep(failure) ?? '']
   return { schema: SCHEMA, kind: 'error', code, exit, message, peer, next, details }
 }
 
-/** As the item says itself: what a large mesh reports every few minutes is not stale before the next report is due. */
+/**
+ * Returns an item's own `stale` flag, if it has one. Age alone can mislead: a large mesh reports every few minutes, and
+ * a value is not stale before the next report is due.
+ */
 function isStale(item: unknown): boolean | undefined {
   const { stale, vm } = (item ?? {}) as { stale?: unknown; vm?: { stale?: unknown } | string }
   const says = stale ?? (typeof vm === 'object' ? vm.stale : undefined)
   return typeof says === 'boolean' ? says : undefined
 }
 
-/** Of a view, or of the VM in `vm show`. */
+/** Returns the `ageMs` of an item, or of the VM nested in the answer of `vm show`. */
 function ageOf(item: unknown): number {
   const { ageMs, vm } = (item ?? {}) as { ageMs?: unknown; vm?: { ageMs?: unknown } | string }
   const age = ageMs ?? (typeof vm === 'object' ? vm.ageMs : 0)

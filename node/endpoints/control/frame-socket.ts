@@ -1,18 +1,24 @@
-/** Frames on the control socket, once a connection has become one of frames: four bytes of length, then the frame. */
+/**
+ * Sends and receives frames on a control connection that has switched from JSON lines to frames. Each frame follows its
+ * length in four bytes.
+ */
 import type { Socket } from 'node:net'
 import { FrameReader, packFrame } from '../../../protocols/libp2p/frames.ts'
 import type { Channel } from '../../../protocols/transport.ts'
 
-/** Both ends send no more than GUEST_WINDOW_BYTES without an acknowledgement, so one that has this much unsent does not read. */
+/**
+ * The send backlog at which the connection is dropped. Each end sends at most GUEST_WINDOW_BYTES without an
+ * acknowledgement, so such a backlog means that the other end does not read.
+ */
 const UNSENT_BYTES_MAX = 1024 * 1024
 
 export type FrameSocket = {
   send(frame: Uint8Array): void
-  /** Sends what is written, then closes. */
+  /** Sends the buffered frames, then closes the connection. */
   close(): void
 }
 
-/** `onClose` is called once, whichever end closed the connection. */
+/** Wraps a socket to carry frames. `onClose` is called once, whichever end closes the connection. */
 export function frameSocket(
   socket: Socket,
   onFrame: (frame: Uint8Array) => void,
@@ -33,7 +39,7 @@ export function frameSocket(
   }
 }
 
-/** Passes frames on between a client and the host of a guest, unread. */
+/** Relays frames between a client and the host of a guest, without parsing them. */
 export function joinChannel(socket: Socket, channel: Channel): void {
   const client = frameSocket(
     socket,

@@ -1,6 +1,6 @@
 /**
- * `names.json` in the data folder: names for shell completion. Completion reads this file instead of asking the peer, because it
- * has a tenth of a second, and must work while the peer is down.
+ * Maintains `names.json` in the data folder, which has the names for shell completion. Completion reads this file
+ * instead of asking the peer, because it has a tenth of a second, and must work while the peer is down.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,7 +11,7 @@ export type Noun = (typeof NOUNS)[number]
 export type Names = Readonly<Record<Noun, readonly string[]>>
 
 const REFRESH_MS = 5_000
-/** For a new mesh, whose first names exist shortly after the peer is ready. */
+/** The delay of an extra early refresh. It serves a new mesh, whose first names appear shortly after the peer is ready. */
 const SOON_MS = 1_000
 const NAMES_MAX = 2_000
 const FILE_BYTES_MAX = 2 * 1024 * 1024
@@ -33,7 +33,7 @@ export function keepNames(peer: Pick<Peer, 'names'>, dataDir: string): { stop():
   return { stop: () => timers.forEach((timer) => clearInterval(timer)) }
 }
 
-/** Undefined without a valid file. */
+/** Reads the names for shell completion. Returns undefined if the file is missing or invalid. */
 export function readNames(dataDir: string): Names | undefined {
   try {
     const text = readFileSync(namesFile(dataDir), 'utf8')

@@ -1,10 +1,12 @@
 /**
- * Serves operators at machines that run no peer. Their port is open while the mesh has any, or a token for one. Over it they use the
- * protocol of the control socket, as far as their rights go. What a command reads or writes as a file is on their machine:
+ * Serves operators at machines that run no peer. Their port is open while the mesh has such an operator, or a token
+ * that admits one. Over it they use the protocol of the control socket, as far as their rights go. The files that a
+ * command reads or writes are on the operator's machine:
  *
  *   the command asks for a path ──file──▶ this peer names a socket of this host ──▶ the command passes that on as the path
  *
- * so the peer opens it like standard input (storage/files/import/pipe-source.ts). No other path of the host is accepted from them.
+ * so the peer opens it like standard input (storage/files/import/pipe-source.ts). No other path of the host is accepted
+ * from them.
  */
 import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -28,18 +30,18 @@ import type { ControlServer } from './server.ts'
 type Serving = {
   readonly peer: Pick<Peer, 'ask' | 'operators'>
   readonly control: Pick<ControlServer, 'adopt' | 'isStream'>
-  /** Read when the port opens. */
+  /** Returns the peer's private key. It is called when the port opens. */
   readonly privateKey: () => Uint8Array
   readonly listen: readonly string[]
   readonly log: Log
-  /** Between looks at who is an operator. */
+  /** The interval at which the list of operators and their rights is checked. */
   readonly lookMs?: number
 }
 
 /** How soon the port opens after a token was made, and a removed operator is disconnected. */
 const LOOK_MS = 1_000
 const LOGIN_BYTES_MAX = 4 * 1024
-/** Files in transfer at once, of all operators. */
+/** The most concurrent file transfers of all operators together. */
 const FILES_MAX = 16
 
 export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, privateKey }: Serving): {
@@ -47,7 +49,7 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
 } {
   const { operators } = peer
   const connected = new Map<Socket, { readonly id: PeerId; readonly rights: string | undefined }>()
-  /** Sockets of this host that stand for files of an operator. */
+  /** The paths of the local sockets that stand in for operators' files, each with the id of its operator. */
   const files = new Map<string, PeerId>()
   const attempts = new Attempts()
   let port: Promise<OperatorPort | undefined> | undefined
@@ -69,7 +71,8 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
   const timer = setInterval(() => {
     if (operators.isWanted()) port ??= open()
     else if (port !== undefined) void close()
-    // A console would outlast the role that opened it.
+    // Removed operators are disconnected. A console is also closed when its operator's rights change, or it would
+    // outlast the role that opened it.
     for (const [socket, { id, rights }] of connected)
       if (
         operators.nameOf(id) === undefined ||
@@ -155,7 +158,7 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
   }
 }
 
-/** Both ways, with the pace of the slower end. */
+/** Pipes two sockets into each other, with backpressure in both directions. */
 function joinSockets(a: Socket, b: Socket): void {
   for (const [from, to] of [
     [a, b],
@@ -177,7 +180,7 @@ const subjectOf = (params: unknown): string => {
   return typeof subject === 'string' ? subject.slice(0, 64) : ''
 }
 
-/** Why an operator at another machine may not ask this. */
+/** Returns why a remote operator may not make this request, or undefined if it is allowed. */
 function refusal(
   files: ReadonlyMap<string, PeerId>,
   id: PeerId,
@@ -192,7 +195,7 @@ function refusal(
     }
   const { path } = { ...(params as object) } as { path?: unknown }
   if (typeof path !== 'string' || files.get(barePipePath(path)) === id) return undefined
-  // That path is one in the guest.
+  // The path of `vm.files` names a file in the guest, not on the host.
   if (method === 'vm.files') return undefined
   if (method.startsWith('backup.') && path.startsWith('s3://')) return undefined
   if (method === 'image.import' && (isRegistry(path) || ['magnet', 'url'].includes(sourceKind(path))))

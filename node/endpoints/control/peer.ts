@@ -1,4 +1,4 @@
-/** Port: what the control socket and the status endpoint need from the peer. */
+/** Defines the port through which the control socket and the status endpoint use the peer. */
 import type { Done } from '../../../protocols/outcome.ts'
 import type { CompletionNames } from '../../api/completion-names.ts'
 import type { HostShutdown } from '../../reconcile/power.ts'
@@ -8,8 +8,9 @@ import type { Operators } from '../../api/operators.ts'
 import type { Access } from '../../features/mesh/viewer-tokens.ts'
 
 /**
- * Calls `follower` with each event that matches, and with where to continue after it: first those after `query.after`, then as this peer
- * learns of them. The returned function ends that. So does a failure, which calls `onFailure`.
+ * Calls `follower` with each matching event, and with the position from which to resume after that event. Stored events
+ * after `query.after` come first, then new events as this peer learns of them. The returned function ends the
+ * subscription. A failure also ends it, and calls `onFailure`.
  * @throws GodwitError for a peer, site or VM that is not known.
  */
 type Follow = (
@@ -26,18 +27,21 @@ export type Peer = {
   /** Whether the status endpoint answers a request that brings this token. */
   access(token: string | undefined): Access
   readonly operators: Operators
-  /** What is wrong with the endpoint, for `godwit status`; empty: nothing. */
+  /** Reports a problem of the status endpoint for `godwit status`. An empty text clears the problem. */
   httpProblem(text: string): void
-  /** Why the peer does not become ready without help. */
+  /** Returns the reason, if any, why the peer cannot become ready without an operator's help. */
   unready?(): string | undefined
   /** Resolves with the reason when the peer decides to stop. */
   readonly gone?: Promise<string>
-  /** The code for streams of events is loaded for the first one. */
+  /** Loads the code for event streams, which is not needed before the first stream. */
   loadFollow(): Promise<Follow>
-  /** In the text format of Prometheus. `ofMesh`: with the hosts and VMs of all peers. */
+  /** Returns the metrics in the text format of Prometheus. With `ofMesh` they include the hosts and VMs of all peers. */
   metrics(done: Done<string>, ofMesh?: boolean): void
-  /** The host goes down. Calls `done` with the names of the guests that still run when the time is over. */
+  /**
+   * Shuts the guests down because the host is going down. Calls `done` with the names of the guests that still run
+   * after the time limit.
+   */
   shutDownGuests(limits: HostShutdown, done: (running: readonly string[]) => void): void
-  /** Calls `done` once the peer does nothing more. Guests keep running. */
+  /** Stops the peer, and calls `done` once it is idle. Guests keep running. */
   stop(done: () => void): void
 }

@@ -1,32 +1,39 @@
 /**
- * The protocol of the control socket: one JSON object per line. Both ends send a hello. Then the client sends requests, whose
- * answers may come in any order. A client without a hello counts as one of this version.
+ * The protocol of the control socket: one JSON object per line. Both ends send a hello. Then the client sends requests,
+ * whose answers may come in any order. A client without a hello is assumed to have this version.
  *
- * After the answer to CONNECT the connection carries frames in both directions, and no lines any more: a console, a screen or
- * a command in a guest (protocols/guest/messages.ts). The client sends nothing between this request and its answer.
+ * After the answer to CONNECT the connection carries frames in both directions, and no lines any more: a console, a
+ * screen or a command in a guest (protocols/guest/messages.ts). The client sends nothing between this request and its
+ * answer.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 
-/** Versions with different numbers refuse each other. Raise it when an older version would misread a line. */
+/**
+ * The major version of the control protocol. Ends with different numbers refuse each other. Raise it when an older
+ * release would misread a line.
+ */
 export const CONTROL_MAJOR = 1
 
 export type Hello = { readonly version: string; readonly protocol: number; readonly peer: string }
 export type Request = { readonly id: number; readonly method: string; readonly params: unknown }
-/** `asOf`: time of the answer, by the clock of the peer. */
+/** The answer to one request. `asOf` is the time of the answer by the peer's clock. */
 export type Answer =
   | { readonly id: number; readonly ok: true; readonly value: unknown; readonly asOf: string }
   | { readonly id: number; readonly ok: false; readonly failure: Failure }
 
-/** A spec of 32 KiB fits, however JSON escapes it. */
+/** The longest request line. A spec of 32 KiB fits, however JSON escapes it. */
 export const REQUEST_BYTES_MAX = 1024 * 1024
-/** Fits a list of 16,384 peers. */
+/** The longest answer line, which is enough for a list of 16,384 peers. */
 export const ANSWER_BYTES_MAX = 64 * 1024 * 1024
 export const CLIENTS_MAX = 64
-/** The operation that turns a connection into one of frames. */
+/** The operation that switches a connection from JSON lines to frames. */
 export const CONNECT = 'guest.connect'
-/** Connections of frames. They do not count as clients: a console may stay open for days. */
+/**
+ * The most connections that carry frames. They do not count towards CLIENTS_MAX, because a console may stay open for
+ * days.
+ */
 export const STREAMS_MAX = 64
-/** Unanswered requests of one client. */
+/** The most unanswered requests of one client. */
 export const REQUESTS_MAX = 64
 
 /** Splits a stream of bytes into lines. If a line is longer than `bytesMax`, the last call is `tooLong`. */
@@ -60,7 +67,7 @@ export function lines(
   }
 }
 
-/** Undefined if `text` is not a JSON object. */
+/** Parses a line as a JSON object, or returns undefined if it is anything else. */
 export function parseLine(text: string): Readonly<Record<string, unknown>> | undefined {
   try {
     const value: unknown = JSON.parse(text)

@@ -1,7 +1,8 @@
 /**
- * `restart.json` in the data folder: the process that has this peer drained while it restarts it (node/cluster/peers/restart-turn.ts). If that
- * process is gone, for example because the whole host restarted, the peer ends the turn itself, so that the other peers of its site do
- * not wait indefinitely. A restart that went wrong leaves `failed` instead: then the other peers wait for an operator.
+ * Maintains `restart.json` in the data folder, which names the process that keeps this peer drained while restarting it
+ * (node/cluster/peers/restart-turn.ts). If that process is gone, for example because the whole host restarted, the peer
+ * ends the drain itself, so that the other peers of its site do not wait indefinitely. A failed restart sets `failed`
+ * instead, and the other peers then wait for an operator.
  */
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,7 +16,7 @@ const LOOK_MS = 5_000
 
 const restartFile = (dataDir: string): string => join(dataDir, 'restart.json')
 
-/** Undefined without a valid file. */
+/** Returns the process that restart.json names, or undefined if the file is missing or invalid. */
 export function readHolder(dataDir: string): Holder | undefined {
   try {
     const { pid, startTime, failed } = JSON.parse(
@@ -27,7 +28,11 @@ export function readHolder(dataDir: string): Holder | undefined {
   }
 }
 
-/** The file has to outlast a power cut, as the drain in the log does. @throws Error when the folder cannot be written. */
+/**
+ * Records this process in restart.json. The file is synced, because it must survive a power cut as the drain in the
+ * Raft log does.
+ * @throws Error when the folder cannot be written.
+ */
 export function writeHolder(dataDir: string, failed: boolean): void {
   const startTime = Number(statFields(readFileSync('/proc/self/stat', 'latin1'))[19])
   const file = restartFile(dataDir)
@@ -44,7 +49,7 @@ export function writeHolder(dataDir: string, failed: boolean): void {
 
 export const removeHolder = (dataDir: string): void => rmSync(restartFile(dataDir), { force: true })
 
-/** Ends the turns of processes that are gone, until `stop`. */
+/** Watches restart.json until `stop`, and undoes this peer's drain if the process that was restarting it has died. */
 export function endLostRestarts(peer: Peer, dataDir: string, log: Log): { stop(): void } {
   let isAsking = false
   const look = async (): Promise<void> => {
@@ -53,7 +58,7 @@ export function endLostRestarts(peer: Peer, dataDir: string, log: Log): { stop()
     isAsking = true
     peer.ask('peer.drain', { name: 'self', undo: true, dryRun: false }, (outcome) => {
       isAsking = false
-      // Without a leader it is tried again.
+      // After a failure, such as a missing leader, the next check retries.
       if (!outcome.ok) return
       log.info(
         { pid: holder.pid },

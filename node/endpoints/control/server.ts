@@ -1,10 +1,11 @@
 /**
- * A control socket: one for operators, and one for viewers if they have a group. File permissions (mode 0660) decide who may open which,
- * and the role of a socket what its clients may ask (node/rpc/roles.ts). The socket file of a killed peer is replaced;
- * if a peer answers on it, this one does not start. A file that is deleted is made again.
+ * Serves a control socket. A peer has one socket for operators, and one for viewers if they have a Unix group. File
+ * permissions (mode 0660) decide who may open each socket, and the socket's role decides what its clients may ask
+ * (node/rpc/roles.ts). The socket file of a killed peer is replaced, but if another peer answers on it, this peer does
+ * not start. A deleted socket file is recreated.
  *
- * A client that asks nothing gives way to a new one when there are CLIENTS_MAX: commands that hang elsewhere must not keep
- * an operator out. One that waits for an answer stays.
+ * At CLIENTS_MAX, an idle client is dropped in favour of a new client, so that hung commands cannot lock an operator
+ * out. A client that waits for an answer is never dropped.
  */
 import { once } from 'node:events'
 import { chmodSync, existsSync, rmSync } from 'node:fs'
@@ -40,7 +41,7 @@ export type ControlServer = {
   /** Refuses new requests, and still answers earlier ones. */
   drain(): void
   close(): Promise<void>
-  /** Whether that client is joined to a guest. */
+  /** Returns whether this connection carries a stream to a guest, such as a console. */
   isStream(socket: Socket): boolean
   /** Serves a client that has connected over the network. `refuses` is asked about each request first. */
   adopt(socket: Socket, refuses: Refuses, ask: Peer['ask']): void
@@ -55,16 +56,19 @@ type Serving = {
   readonly name: string
   readonly version: string
   readonly log: Log
-  /** Default: operator. */
+  /** The role of the socket's clients, `operator` by default. */
   readonly role?: Role
-  /** The Unix group that may open it; empty: by the rule of socket-group.ts. */
+  /** The Unix group that may open the socket. If it is empty, socket-group.ts chooses the group. */
   readonly group?: string
   readonly refuses?: Refuses
 }
 
 type Client = { readonly socket: Socket; waiting: number; idleSinceMs: number }
 
-/** All connections. A stream does not count as a client: it neither keeps one out nor is closed for one. */
+/**
+ * The open connections. A stream does not count as a client, so it never keeps a client out and is never closed to
+ * admit one.
+ */
 type Connections = {
   readonly clients: Map<Socket, Client>
   readonly streams: Set<Socket>
@@ -74,10 +78,13 @@ type Connections = {
 const SOCKET_MODE = 0o660
 const OTHERS = 0o117
 const PROBE_MS_MAX = 1_000
-/** Between looks at the socket file. */
+/** The interval between checks that the socket file still exists. */
 const LOOK_MS = 1_000
 
-/** @throws GodwitError DATA_LOCKED if a peer answers on that socket, IO if it cannot be created. */
+/**
+ * Opens a control socket and serves its clients.
+ * @throws GodwitError DATA_LOCKED if a peer answers on that socket, IO if it cannot be created.
+ */
 export async function serveControl(serving: Serving): Promise<ControlServer> {
   const { log, socket: path } = serving
   await refuseWhenLive(path)
@@ -105,7 +112,7 @@ export async function serveControl(serving: Serving): Promise<ControlServer> {
   }
 }
 
-/** Listens again when the socket file is deleted. If another process has put its own there, that one stays. */
+/** Listens again when the socket file is deleted. A socket that another process has put at that path is left alone. */
 function keepFile(
   first: Server,
   open: () => Promise<Server>,
@@ -114,7 +121,7 @@ function keepFile(
   let server = first
   let reopening: Promise<void> | undefined
   const reopen = async (): Promise<void> => {
-    // Closed first, because closing a server removes the file of that name. Its connections go on.
+    // The old server is closed first, because closing it removes any file at that path. Its connections stay open.
     server.close()
     try {
       server = await open()
@@ -127,7 +134,7 @@ function keepFile(
     }
   }
   const timer = everyOnBeat(LOOK_MS, () => {
-    // Without its folder, the whole data folder is gone: a new one would hide that.
+    // A missing folder is not recreated. It means that the whole data folder is gone, and a new folder would hide that.
     if (reopening !== undefined || existsSync(path) || !existsSync(dirname(path))) return
     reopening = reopen().finally(() => (reopening = undefined))
   })
@@ -143,7 +150,7 @@ function keepFile(
 function accept(socket: Socket, serving: Serving, connections: Connections): void {
   const { clients, streams } = connections
   const idle = clients.size < CLIENTS_MAX ? undefined : longestIdle(clients.values())
-  // Silently: its next request finds the connection closed, and opens another.
+  // The idle client is dropped without a message. At its next request it finds the connection closed, and reconnects.
   if (idle !== undefined) {
     clients.delete(idle.socket)
     idle.socket.destroy()
@@ -217,7 +224,7 @@ function serve(client: Client, serving: Serving, connections: Connections): void
     socket.destroySoon()
   })
   socket.on('data', read)
-  // The client has closed its end.
+  // A socket error means that the client has closed its end.
   socket.on('error', () => socket.destroy())
   write(socket, { hello: { version, protocol: CONTROL_MAJOR, peer: name } })
 }

@@ -1,9 +1,9 @@
 /**
- * Which users may open a socket of this peer: root, and the members of one Unix group. There are two sockets, because a process cannot
- * ask Node who connects: the one that it could open tells the role of a user.
+ * Sets which users may open a socket of this peer: root, and the members of one Unix group. There are two sockets,
+ * because Node cannot tell which user has connected. So the socket that a user can open determines that user's role.
  *
- * Without a configured group, the socket for operators belongs to the group that may enter its folder, else to the group `godwit` if
- * the host has one; only root can give it away.
+ * Without a configured group, the socket for operators belongs to the group that may enter its folder, else to the
+ * group `godwit` if the host has one; only root can change its group.
  */
 import { chmodSync, chownSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -13,10 +13,13 @@ import { textOf } from '../../base/files.ts'
 const GROUP = 'godwit'
 const GROUP_ENTERS = 0o010
 const ALL_ENTER = 0o001
-/** Members may open what they know the name of, and not list the folder. */
+/** The folder mode that lets group members open a file by name, but not list the folder. */
 const ENTERED_BY_GROUP = 0o710
 
-/** Without a configured group. @param name The group to use when the folder has none. */
+/**
+ * Gives a socket to the default group, for a peer without a configured group.
+ * @param name The group to use if the socket's folder is not shared with a group.
+ */
 export function shareWithGroup(socket: string, name = GROUP): void {
   if (process.getuid?.() !== 0) return
   const folder = dirname(socket)
@@ -28,7 +31,10 @@ export function shareWithGroup(socket: string, name = GROUP): void {
   if (!isShared) letIn(folder, group)
 }
 
-/** @returns Why the members of the configured group cannot use the socket; undefined if they can. */
+/**
+ * Gives a socket to the configured group.
+ * @returns The reason why the group's members cannot use the socket, or undefined if they can.
+ */
 export function giveToGroup(socket: string, name: string): string | undefined {
   const folder = dirname(socket)
   const group = gidOf(name)
@@ -52,7 +58,7 @@ function letIn(folder: string, group: number): void {
   chmodSync(folder, (mode & 0o7777) | GROUP_ENTERS)
 }
 
-/** Why this user may not open the socket, and what helps. */
+/** Returns a message that says who may open the socket, and how to get access. */
 export function whoMayOpen(socket: string): string {
   const group = groups().find(({ gid }) => gid === groupOf(socket))?.name
   if (group === undefined || group === 'root')
@@ -60,7 +66,10 @@ export function whoMayOpen(socket: string): string {
   return `only root and members of the group ${group} may use this peer; to become one: sudo usermod -aG ${group} $USER, then log in again`
 }
 
-/** Of the socket, or of the folder that this user cannot enter. */
+/**
+ * Returns the group id of `path`. If this user cannot reach the path, it returns the group of the folder that blocks
+ * the way.
+ */
 function groupOf(path: string): number | undefined {
   try {
     return statSync(path).gid
@@ -69,7 +78,10 @@ function groupOf(path: string): number | undefined {
   }
 }
 
-/** Groups of a directory service are not in the file: they are named by their number. */
+/**
+ * Resolves a group name or number. Groups of a directory service are not in /etc/group, so they must be given by
+ * number.
+ */
 const gidOf = (name: string): number | undefined =>
   /^\d{1,9}$/.test(name) ? Number(name) : groups().find((each) => each.name === name)?.gid
 

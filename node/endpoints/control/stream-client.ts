@@ -12,7 +12,7 @@ export type OpenStream = {
 }
 
 /**
- * `onClose` is called once, after the last frame.
+ * Opens a stream to a guest through the control socket. `events.closed` is called once, after the last frame.
  *
  * @throws GodwitError the peer's failure, DAEMON_UNREACHABLE or TIMEOUT
  */

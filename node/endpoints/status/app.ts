@@ -1,6 +1,6 @@
 /**
- * The routes of the status endpoint: every operation with a `path`, in the same envelope as from the CLI, metrics, an OpenAPI
- * document and a page. Read-only: GET and HEAD.
+ * The routes of the status endpoint: every operation with a `path`, in the same envelope as from the CLI, metrics, an
+ * OpenAPI document and a page. The endpoint is read-only, and accepts only GET and HEAD.
  */
 import type { RequestListener } from 'node:http'
 import { getRequestListener } from '@hono/node-server'
@@ -25,11 +25,11 @@ import { within } from '../control/deadline.ts'
 
 type Serving = { readonly peer: Peer; readonly log: Log }
 
-/** In progress at once. */
+/** The most HTTP requests in progress at once. */
 const REQUESTS_MAX = 64
 const ANSWER_MS_MAX = 5_000
 
-/** HTTP status of a failure; others are 500. */
+/** The HTTP status for each failure code. Unlisted codes get 500. */
 const STATUS_OF: Partial<Record<Failure['code'], 400 | 404 | 503 | 504>> = {
   USAGE: 400,
   AMBIGUOUS: 400,
@@ -59,7 +59,7 @@ const errorSchema = z.object({
   details: z.record(z.string(), z.unknown()),
 })
 
-/** The envelope around what `method` answers with. */
+/** Returns the schema of the envelope around the answer of `method`. */
 export function envelopeSchema(method: Method): z.ZodObject {
   const { answer: schema, kind: name } = OPERATIONS[method]
   const kind = z.literal(name)
@@ -78,7 +78,7 @@ function app({ log, peer }: Serving): OpenAPIHono {
   const app = new OpenAPIHono()
 
   app.use('*', guard())
-  // server.ts answers these two; they are here for the OpenAPI document.
+  // server.ts answers /healthz and /readyz. They are registered here only for the OpenAPI document.
   app.openAPIRegistry.registerPath(plain('/healthz', 'the process answers'))
   app.openAPIRegistry.registerPath(plain('/readyz', 'the peer is ready; 503 before that, and while it stops'))
 
@@ -164,7 +164,7 @@ function app({ log, peer }: Serving): OpenAPIHono {
   return app
 }
 
-/** Unlike c.json, escapes control characters, which curl would pass to a terminal. */
+/** Sends a JSON response. Unlike `c.json` it escapes all control characters, which curl would pass to a terminal. */
 const sendJson = (c: Context, value: object, status: 200 | 400 | 404 | 500 | 503 | 504): Response =>
   c.body(jsonText(value), status, { 'content-type': 'application/json' })
 

@@ -1,6 +1,7 @@
 /**
- * The certificate of the status endpoint. Its files are looked at every few seconds, so a renewed one is used without a restart. While
- * they are wrong, the last good one stays in use, and `problem` names what is wrong: a peer never stays away because of them.
+ * Loads the TLS certificate of the status endpoint. Its files are checked every few seconds, so a renewed certificate
+ * is used without a restart. While the files are invalid, the last good certificate stays in use, and `problem` reports
+ * the fault. Invalid files never keep a peer from running.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
@@ -9,22 +10,22 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 export type CertificateFiles = {
   readonly certFile: string
   readonly keyFile: string
-  /** Between two looks at the files. */
+  /** The interval between two checks of the files. */
   readonly lookMs?: number
 }
 export type Pair = { readonly cert: string; readonly key: string }
 
 type Ports = {
   readonly files: CertificateFiles
-  /** Called with each new pair. */
+  /** Is called with each new pair of certificate and key. */
   readonly use: (pair: Pair) => void
-  /** Called when the problem changes; empty: there is none. */
+  /** Is called when the certificate's problem changes. An empty text means that there is no problem. */
   readonly problem: (text: string) => void
 }
 
-/** Two reads of file data; a renewal is used about this soon. */
+/** The default interval between checks, and so the delay until a renewal is used. A check costs two `stat` calls. */
 const LOOK_MS = 5_000
-/** A certificate with its chain has a few KiB. */
+/** The largest PEM file that is accepted. A certificate with its chain has a few KiB. */
 const FILE_BYTES_MAX = 1024 * 1024
 
 export function keepCertificate({ files, problem, use }: Ports): { stop(): void } {
@@ -55,7 +56,7 @@ export function keepCertificate({ files, problem, use }: Ports): { stop(): void 
   return { stop: () => clearInterval(timer) }
 }
 
-/** Follows links, which renewals replace. */
+/** Returns a text that changes whenever the file does. It follows symbolic links, because renewals replace them. */
 function versionOf(path: string): string {
   const { ino, mtimeMs, size } = statSync(path)
   return `${ino} ${mtimeMs} ${size}`
@@ -65,7 +66,10 @@ const wrong = (path: string, why: string): never => {
   throw new GodwitError({ code: 'CERTIFICATE', path, why })
 }
 
-/** @throws GodwitError CERTIFICATE or IO, which name the file. */
+/**
+ * Reads and validates the certificate and its key.
+ * @throws GodwitError CERTIFICATE or IO, which name the file.
+ */
 export function readPair({ certFile, keyFile }: CertificateFiles): Pair {
   const cert = readPem(certFile)
   const key = readPem(keyFile)
@@ -103,7 +107,7 @@ function parsed<T>(path: string, parse: () => T): T {
   }
 }
 
-/** Editors on Windows begin a file with a mark that OpenSSL does not skip. */
+/** Reads a PEM file and strips a byte order mark, which editors on Windows add and OpenSSL does not skip. */
 function readPem(path: string): string {
   if (statSync(path).size > FILE_BYTES_MAX) wrong(path, 'it is too large')
   return readFileSync(path, 'utf8').replace(/^\uFEFF/, '')

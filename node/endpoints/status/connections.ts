@@ -5,11 +5,17 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 
-/** @returns Closes all connections, also those without a request so far. */
+/**
+ * Limits a server to `max` connections.
+ * @returns The function that closes all connections, including those that have sent no request.
+ */
 export function boundConnections(server: Server, max: number): () => void {
-  /** By their remote end: with TLS the socket of a request is another object than that of its connection. */
+  /**
+   * The open sockets by remote address and port. The socket cannot be the key, because with TLS a request has another
+   * socket object than its connection.
+   */
   const open = new Map<string, Socket>()
-  /** Without a request in progress; the longest idle first. */
+  /** The connections without a request in progress, longest idle first. */
   const idle = new Set<string>()
   server.on('connection', (socket) => {
     const end = endOf(socket)
@@ -19,7 +25,7 @@ export function boundConnections(server: Server, max: number): () => void {
       open.delete(end)
       idle.delete(end)
     })
-    // This is the new connection itself when all others have requests in progress.
+    // If all other connections have requests in progress, the new connection itself is closed.
     if (open.size > max) open.get(idle.values().next().value ?? '')?.destroy()
   })
   server.on('request', ({ socket }, response) => {

@@ -1,14 +1,18 @@
 /**
- * Events as server-sent events. The id of each is where to continue in all journals (node/base/events/positions.ts), so a browser that was
- * disconnected resumes after the last one that it got. A follower that does not read has FOLLOWER_EVENTS_MAX waiting events at most; then its stream ends, and it resumes.
+ * Streams events as server-sent events. An event's id is the position in all journals from which to continue
+ * (node/base/events/positions.ts), so a disconnected browser resumes after the last event that it received. At most
+ * FOLLOWER_EVENTS_MAX events are queued for a client that does not read. Then its stream ends, and it has to resume.
  */
 import { EVENT_FOLLOWERS_MAX, FOLLOWER_EVENTS_MAX } from '../../../protocols/limits.ts'
 import type { EventView } from '../../rpc/views.ts'
 import { jsonText } from '../../base/text.ts'
 
-/** Between comments, by which the server notices that a follower is gone. Below the time after which it closes idle connections. */
+/**
+ * The interval of the keep-alive comments, by which the server notices that a client is gone. It is shorter than the
+ * server's idle timeout.
+ */
 const BEAT_MS = 5_000
-/** For browsers: before they connect again. */
+/** The time that a browser is told to wait before it reconnects. */
 const RETRY_MS = 2_000
 
 export type Source = (
@@ -23,7 +27,7 @@ export class EventStreams {
     return this.#open.size >= EVENT_FOLLOWERS_MAX
   }
 
-  /** The body of an answer. */
+  /** Returns a response body that streams the events of `source`. */
   stream(source: Source): ReadableStream<Uint8Array> {
     let waiting: string[] = [`retry: ${RETRY_MS}\n\n`]
     let wake: (() => void) | undefined
@@ -43,7 +47,7 @@ export class EventStreams {
     }
     this.#open.add(self)
     const beat = setInterval(() => {
-      // One is enough for a follower that does not read.
+      // No keep-alive is added while data is still queued for a client that does not read.
       if (waiting.length === 0) push(':\n\n')
     }, BEAT_MS)
     beat.unref()

@@ -1,4 +1,7 @@
-/** Headers of every answer of the status endpoint. `x-accel-buffering`: nginx would hold back streams of events. */
+/**
+ * Defines the headers of every response of the status endpoint. Without `x-accel-buffering`, nginx would hold back
+ * streams of events.
+ */
 export const HEADERS = {
   'x-accel-buffering': 'no',
   'cache-control': 'no-store',

@@ -13,7 +13,10 @@ const TYPE_IMPORT = /^import type [^;]*? from '[^']+'$/gm
 const IMPORT = /^import \{([^}]*)\} from '(\.[a-z./-]+\.ts)'$/gm
 const EXPORT = /^export (?:const|(?:async )?function|class) (\w+)/gm
 
-/** A file after those that it imports, each once, and each in a scope of its own. */
+/**
+ * Returns the scripts of a file and its imports, with dependencies first. Each file appears once, in a scope of its
+ * own.
+ */
 function modules(file: string, done: Set<string>): string[] {
   if (done.has(file)) return []
   done.add(file)
@@ -30,7 +33,10 @@ function modules(file: string, done: Set<string>): string[] {
   return [...imported, script]
 }
 
-/** So no two files of a page may have one name. */
+/**
+ * Returns the variable that holds a module's exports. It uses only the base name, so no two files of a page may share a
+ * name.
+ */
 const variableOf = (file: string): string => `$${basename(file, '.ts').replaceAll('-', '_')}`
 
 const scriptOf = (text: string): string =>
@@ -41,7 +47,10 @@ const scriptOf = (text: string): string =>
     .replaceAll(/\n{2,}/g, '\n')
     .trim()
 
-/** Node warns that this API is experimental. The warning would stand between the JSON lines of the peer's log. */
+/**
+ * Strips TypeScript types while suppressing Node's warning that this API is experimental. The warning would appear
+ * between the JSON lines of the peer's log.
+ */
 function stripTypes(text: string): string {
   const emitWarning: unknown = Reflect.get(process, 'emitWarning')
   process.emitWarning = () => {}
@@ -52,7 +61,10 @@ function stripTypes(text: string): string {
   }
 }
 
-/** @param styles Further files of CSS. */
+/**
+ * Returns the HTML of a page with its script and styles inlined.
+ * @param styles Additional CSS files.
+ */
 export const buildPage = (script: string, styles: readonly string[] = []): string =>
   read('frame.html')
     .replace(

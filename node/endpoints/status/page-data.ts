@@ -1,4 +1,4 @@
-/** Asks the peer for what the page shows. */
+/** Collects the data of the status page from the peer. */
 import type { Outcome } from '../../../protocols/outcome.ts'
 import type { StatusView } from '../../rpc/views.ts'
 import type { History, PageData } from './page/data.ts'
@@ -8,15 +8,18 @@ import { eventOf, fleetOf, fleetSiteOf, hostOf, jobOf, linkOf, siteOf, tunnelOf,
 
 export type Ask = (method: string, params: object) => Promise<Outcome<unknown>>
 
-/** As many as fit beside the map. */
+/** The number of events that are shown, which is as many as fit beside the map. */
 const EVENTS = 12
 
-/** Of Raft and of single steps: an operator finds them with `godwit events`. */
+/** The event codes that the page omits, because they concern Raft or single steps of a move. `godwit events` shows them. */
 const DETAILS: ReadonlySet<string> = new Set(['leader-elected', 'leader-changed', 'move-phase', 'vm-held'])
-/** The newest value of a history changes all the time, and an answer for 300 VMs has 90 KB. */
+/**
+ * The refresh interval of the load history. It is long because the history's newest value changes constantly, and an
+ * answer for 300 VMs has 90 KB.
+ */
 const HISTORY_MS = 10 * 60_000
 
-/** Answers with undefined while the peer does not. */
+/** Returns a function that reads the page's data. That function yields undefined while the peer does not answer. */
 export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
   const history = historyReader(ask)
   const list = async <M extends Method>(method: M, params: object = {}): Promise<Answer<M>> => {
@@ -69,7 +72,10 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
   }
 }
 
-/** It comes from all hosts, so no page waits for it: what was heard last is shown meanwhile. */
+/**
+ * Returns a function that gives the cached load history and refreshes it in the background. The history comes from all
+ * hosts, so no page waits for it.
+ */
 function historyReader(ask: Ask): () => History | undefined {
   let known: History | undefined
   let askedMs = -Infinity

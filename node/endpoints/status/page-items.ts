@@ -1,6 +1,6 @@
 /**
- * What the page needs of each answer. Values are rounded to what can be seen, so that few of them change: a page on a slow link is sent
- * only changes.
+ * Reduces the peer's answers to the fields that the status page needs. Values are rounded to the displayed precision,
+ * so that few of them change. That helps on a slow link, because a page is sent only changes.
  */
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../../rpc/views.ts'
 import type { FleetSiteView, FleetView } from '../../rpc/operations/rollouts.ts'
@@ -62,7 +62,7 @@ export const hostOf = (peer: PeerView) => ({
   memoryUsed: hundredths(peer.memoryUsed),
   diskFreeBytes: digits(peer.diskFreeBytes, 3),
   diskUsedDaily: peer.diskUsedDaily.map(Math.round),
-  // The trend differs by minutes each time.
+  // The forecast is rounded to the hour, because it shifts by minutes each time that it is computed.
   diskFullAt: peer.diskFullAt === null ? null : `${peer.diskFullAt.slice(0, 13)}:00:00.000Z`,
 })
 
@@ -73,7 +73,10 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
   ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),
-  /** When its state was last reported; null while that is current. It does not change until the next report. */
+  /**
+   * The time of the VM's last report if that report is stale, or null. Unlike an age, it does not change until the next
+   * report.
+   */
   seenAt: vm.stale ? new Date(Math.round((nowMs - vm.ageMs) / 10_000) * 10_000).toISOString() : null,
 })
 
@@ -91,16 +94,16 @@ export const jobOf = (job: JobView) => ({
   etaSeconds: digits(job.etaSeconds, 2),
 })
 
-/** The cause stands on a line of its own. */
+/** Converts an event for the page. The cause is cut from the text, because the page shows it on a separate line. */
 export function eventOf({ at, cause, id, peer, place, site, text }: EventView) {
   const end = `: ${cause}`
   return {
     id,
     at,
-    /** Of the peer that reports it. */
+    /** The site of the peer that reports the event. */
     site,
     peer,
-    /** It happened elsewhere. */
+    /** Whether the event happened elsewhere, and the reporting peer only observed it. */
     isSeen: place !== undefined,
     text: cause !== '' && text.endsWith(end) ? text.slice(0, -end.length) : text,
     cause,

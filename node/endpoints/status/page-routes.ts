@@ -1,6 +1,6 @@
 /**
- * The page, and the stream that keeps it up to date. The page is sent with its tables filled, so it can be read without JavaScript. Its
- * policy allows only its own script and style, by their hashes.
+ * Serves the status page, and the stream that keeps it up to date. The page is sent with its tables filled, so it can
+ * be read without JavaScript. Its content security policy allows only its own script and style, by their hashes.
  */
 import { hash } from 'node:crypto'
 import type { Context, Hono } from 'hono'
@@ -14,14 +14,17 @@ import { changesBetween } from './page/changes.ts'
 import { FIRST_LOOK, type PageData } from './page/data.ts'
 import { draw } from './page/parts.ts'
 
-/** Between two looks. Readers share them, so many cost little more than one. */
+/**
+ * The interval at which the page's data is refreshed. All open pages share each refresh, so many pages cost little more
+ * than one.
+ */
 const LOOK_MS = 2_000
-/** Pages that are open at once; each holds a connection. */
+/** The most pages that can be open at once. Each page holds a connection. */
 const READERS_MAX = 64
 
 type Fail = (c: Context, failure: Failure) => Response
 
-/** A page, and the sources that its policy allows besides its own text. */
+/** A page, with the extra sources that its content security policy allows. */
 type Page = { readonly html: () => string } & Partial<Record<'script' | 'style' | 'image', string>>
 
 export function servePage(
@@ -32,7 +35,7 @@ export function servePage(
 ): void {
   let html: string | undefined
   const look = shared(pageReader(ask), LOOK_MS / 2)
-  // Tables of 300 VMs have 200 KB, and a tenth of that compressed.
+  // The page is compressed, which shrinks the 200 KB of tables for 300 VMs to a tenth.
   app.use('/', compress())
   app.get('/', async (c) => {
     html ??= page.html()
@@ -49,7 +52,7 @@ export function servePage(
     return streamSSE(c, async (stream) => {
       try {
         let sent: PageData | undefined
-        // A write waits for a reader on a slow link, who then gets fewer and larger changes.
+        // Each write waits for the client, so a client on a slow link gets fewer and larger updates.
         while (!stream.aborted && !stream.closed) {
           const data = await look()
           if (data !== undefined) {
@@ -93,7 +96,7 @@ function policyOf(html: string, { image, script, style }: Page): string {
   ].join('; ')
 }
 
-/** Calls within this time share one answer. */
+/** Wraps `read` so that calls within `forMs` share one result. */
 function shared<T>(read: () => Promise<T>, forMs: number): () => Promise<T> {
   let last: { readonly atMs: number; readonly value: Promise<T> } | undefined
   return () => {

@@ -1,6 +1,7 @@
 /**
- * The HTTP server of the status endpoint. It answers health checks itself, to anyone. Other requests need a token where the peer says
- * so; app.ts is loaded at the first of them, to save the memory on peers that only a supervisor watches.
+ * The HTTP server of the status endpoint. It answers health checks itself, to anyone. Other requests need a token if
+ * the peer requires one. app.ts is loaded at the first such request, which saves memory on peers that only a supervisor
+ * watches.
  */
 import { once } from 'node:events'
 import {
@@ -25,18 +26,18 @@ import { boundConnections } from './connections.ts'
 import { HEADERS } from './headers.ts'
 
 export type StatusServer = {
-  /** `http://address:port`, with TLS `https://address:port` */
+  /** The server's URL: `http://address:port`, or `https://address:port` with TLS. */
   readonly address: string
-  /** `/readyz` fails from now on; requests are still answered. */
+  /** Makes `/readyz` fail from now on. Other requests are still answered. */
   drain(): void
   close(): Promise<void>
 }
 
 const CONNECTIONS_MAX = 256
 const HEADERS_MS_MAX = 5_000
-/** For a whole request, and for a client that does not read. */
+/** The timeout for a whole request, and for a client that does not read the response. */
 const REQUEST_MS_MAX = 10_000
-/** How often Node enforces these timeouts; its default is 30 s. */
+/** How often Node checks the header and request timeouts. Its default is 30 s. */
 const LOOK_MS = 1_000
 const HEADER_BYTES_MAX = 8 * 1024
 const OPTIONS = {
@@ -45,22 +46,25 @@ const OPTIONS = {
   requestTimeout: REQUEST_MS_MAX,
   connectionsCheckingInterval: LOOK_MS,
 }
-/** Between looks at the tokens of answers in progress. */
+/** The interval at which the tokens of responses in progress are checked again. */
 const ACCESS_LOOK_MS = 2_000
-/** Between lines about requests with an invalid token. */
+/** The shortest time between two log lines about invalid tokens. */
 const REFUSALS_MS = 60_000
 
 type Serving = {
   readonly address: string
   readonly peer: Peer
   readonly log: Log
-  /** With them the endpoint speaks TLS, and nothing else. */
+  /** The certificate files. If they are given, the endpoint accepts only TLS. */
   readonly tls?: CertificateFiles | undefined
-  /** Names under which a proxy serves it. */
+  /** The host names under which a proxy serves the endpoint. */
   readonly hosts?: readonly string[]
 }
 
-/** @throws GodwitError ADDRESS_IN_USE or IO */
+/**
+ * Starts the HTTP server of the status endpoint.
+ * @throws GodwitError ADDRESS_IN_USE or IO
+ */
 export async function serveStatus({ address, hosts = [], peer, log, tls }: Serving): Promise<StatusServer> {
   const [, host = '', port = ''] = /^\[?([^\]]*)\]?:(\d+)$/.exec(address) ?? []
   let draining = false
@@ -71,13 +75,14 @@ export async function serveStatus({ address, hosts = [], peer, log, tls }: Servi
   }
   const loopback = isLoopback(host)
   const note = refusalNotes(log)
-  /** With the token of each. A stream of events ends soon after its token does. */
+  /** The responses in progress with their tokens, so that an event stream ends soon after its token becomes invalid. */
   const answering = new Map<ServerResponse, string | undefined>()
   const looking = everyOnBeat(ACCESS_LOOK_MS, () => {
     for (const [response, token] of answering) if (peer.access(token) !== 'allowed') response.destroy()
   })
   const answer: RequestListener = (req, res) => {
-    // DNS rebinding: a page of another site whose name resolves to loopback still sends that name. It has no token.
+    // This check prevents DNS rebinding. A foreign web page whose name resolves to loopback still sends that name as
+    // Host. Such a page has no token, so only an endpoint without tokens needs the check.
     const named = hostOf(req)
     const isKnown = isLoopback(named) || hosts.some((each) => each.toLowerCase() === named)
     if (loopback && !isKnown && peer.access(undefined) === 'allowed') return misdirected(res, named)
@@ -133,7 +138,7 @@ export async function serveStatus({ address, hosts = [], peer, log, tls }: Servi
   }
 }
 
-/** Answers /healthz and /readyz; false for any other path. */
+/** Answers /healthz and /readyz. Returns false for any other path. */
 function health({ method, url }: IncomingMessage, res: ServerResponse, unready: string | undefined): boolean {
   if (method !== 'GET' && method !== 'HEAD') return false
   const path = url?.replace(/\?.*/, '')
@@ -149,7 +154,7 @@ function because(peer: Peer): string {
   return why === undefined ? '' : `: ${why}`
 }
 
-/** A person reads the sentence, a program the same envelope as for any other failure. */
+/** Refuses a request for its token. A browser gets a plain sentence, and a program gets the usual error envelope. */
 function refuse({ headers }: IncomingMessage, res: ServerResponse, failure: RefusedViewer): void {
   const isPerson = headers.accept?.includes('text/html') === true
   const text = isPerson

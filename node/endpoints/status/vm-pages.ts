@@ -1,9 +1,12 @@
-/** `/v1/vms?limit=100&after=harbour/till`: a part of the list, which is in the order of sites and names. A `Link` header names the next part. */
+/**
+ * Paginates the list of VMs, as in `/v1/vms?limit=100&after=harbour/till`. The list is ordered by site and name, and a
+ * `Link` header points to the next page.
+ */
 import { z } from 'zod'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 
-/** Other parameters are ignored, as the route has always done. */
+/** The query parameters for pagination. Unknown parameters are ignored, for compatibility. */
 export const pageQuery = z.object({
   limit: z.coerce.number().int().min(1).optional().describe('at most so many; all when absent'),
   after: z
@@ -15,10 +18,13 @@ export const pageQuery = z.object({
 
 type Named = { readonly site: string; readonly name: string }
 
-/** VMs that are asked for beyond a page: they show whether it is the last. */
+/** The number of extra VMs that are requested beyond a page, to find out whether it is the last page. */
 const MORE = 8
 
-/** @param list Answers `vm.list`. */
+/**
+ * Returns one page of VMs, and the `Link` header for the next page.
+ * @param list Performs the operation `vm.list`.
+ */
 export async function pageOf<T extends Named>(
   query: object,
   list: (params: z.infer<typeof pageQuery>) => Promise<Outcome<T[]>>,
@@ -33,7 +39,7 @@ export async function pageOf<T extends Named>(
   if (!listed.ok) return listed
   const rest = listed.value
   const last = rest[limit - 1]
-  // During a move two VMs may have one name. `after` could not tell them apart.
+  // During a move two VMs may share a name. Both go on the same page, because `after` could not tell them apart.
   const items = last === undefined ? rest : rest.filter((vm) => order(vm, last) <= 0)
   if (last === undefined || items.length === rest.length) return ok({ items })
   const next = new URLSearchParams({ limit: String(limit), after: `${last.site}/${last.name}` })

@@ -1,6 +1,8 @@
 /**
- * When the next backup of one VM is due, and which are deleted. Pure. Invariants: the newest and snapshots always stay. Ages count back from the newest backup and
- * not from now, so nothing expires while no backups are made.
+ * Computes when a VM's next backup is due, and which backups expire. The code is pure.
+ *
+ * Invariants: the newest backup and all snapshots always stay. Ages count back from the newest backup and not from now,
+ * so nothing expires while no backups are made.
  */
 import type { WallTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
@@ -8,12 +10,15 @@ import { lifetimeMs } from '../../vm/protection.ts'
 
 type Schedule = NonNullable<Backup['schedule']>
 
-/** Stands for "for ever" in a record. */
+/** The lifetime that means "keep for ever" in a backup's record. */
 const KEEP_MS_MAX = 2 ** 50
 
 const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000]
 
-/** @param at Minutes from midnight. A backup that was late does not move the hour of the next. */
+/**
+ * Returns the time at which the next backup is due.
+ * @param at The scheduled time of day in minutes from midnight. With it, a late backup does not shift the next backup.
+ */
 export function nextMs(
   lastMs: number,
   everyMs: number,
@@ -25,12 +30,12 @@ export function nextMs(
   const minutesTo = (ms: number): number => (((at - wallTime(ms).minute) % period) + period) % period
   const fromMs = (Math.floor((lastMs + Math.max(0, everyMs - DAY_MS)) / MINUTE_MS) + 1) * MINUTE_MS
   const plainMs = fromMs + minutesTo(fromMs) * MINUTE_MS
-  // The clocks may be set back or forward until then.
+  // An hour earlier and later are tried too, because daylight saving time may change before then.
   const near = [0, 60, -60].map((minutes) => plainMs + minutes * MINUTE_MS)
   return near.find((ms) => ms >= fromMs && minutesTo(ms) === 0) ?? plainMs
 }
 
-/** The newest that a schedule has made, whatever the clocks have shown. */
+/** Returns the latest scheduled backup. It goes by `runMs`, so a wrong wall clock does not affect the order. */
 export const lastScheduled = (backups: readonly Backup[]): Backup | undefined =>
   backups
     .filter(({ schedule }) => schedule !== undefined)
@@ -38,8 +43,9 @@ export const lastScheduled = (backups: readonly Backup[]): Backup | undefined =>
     .at(-1)
 
 /**
- * The terms of a new backup of a schedule. Its lifetime is fixed here, so a later rule does not shorten it. The time since the last one
- * counts for two intervals at most, so a jump of the clock ages no backup by more.
+ * Returns the schedule record of a new backup. The backup's lifetime is fixed here, so a later rule does not shorten
+ * it. The time since the previous backup counts as two intervals at most, so a clock jump ages no backup by more than
+ * that.
  */
 export function scheduleAfter(
   earlier: readonly Backup[],
@@ -53,13 +59,16 @@ export function scheduleAfter(
   return { runMs: (last?.schedule?.runMs ?? 0) + sinceMs, keepMs }
 }
 
-/** Those of a schedule whose lifetime is over. */
+/** Returns the scheduled backups whose lifetime is over. */
 export function overdue(backups: readonly Backup[]): Backup[] {
   const nowMs = lastScheduled(backups)?.schedule?.runMs ?? 0
   return backups.filter(({ schedule }) => schedule !== undefined && nowMs - schedule.runMs > schedule.keepMs)
 }
 
-/** Those that an operator's rule does not keep. @param backups The oldest first. */
+/**
+ * Returns the backups that the retention rule `keep` does not retain.
+ * @param backups The backups of one VM, oldest first.
+ */
 export function unkept(backups: readonly Backup[], keep: string): Backup[] {
   const newestMs = backups.at(-1)?.point.atMs ?? 0
   return backups.filter(

@@ -1,4 +1,4 @@
-/** What the jobs on backups share. */
+/** Holds the helpers that all backup jobs share. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { POINTS } from '../../../protocols/features.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -11,7 +11,7 @@ import { usePoint, whyUnsupported } from '../points/point-jobs.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
-/** `startJob` for the backups of a VM. Any site may do that work, so the result tells the VM's site from the start. */
+/** Starts a job on a VM's backups. Any site may run such a job, so the job's result names the VM's site from the start. */
 export function startVmJob(
   context: Context,
   kind: JobKind,
@@ -25,7 +25,10 @@ export function startVmJob(
   })
 }
 
-/** A task of the repository that reports to the job. It stops when the job is cancelled or ends, or when `stop` is aborted. */
+/**
+ * Returns a repository task that reports its progress to `job`. The task stops when the job is cancelled or ends, or
+ * when `stop` is aborted.
+ */
 export function taskOf(job: Job, stop = new AbortController()): Task {
   job.atEnd(() => stop.abort())
   return { signal: AbortSignal.any([job.signal, stop.signal]), progress: job.progress, onWait: job.onWait }
@@ -34,7 +37,10 @@ export function taskOf(job: Job, stop = new AbortController()): Task {
 export const whyNotRestored = ({ agreement }: Context, point: Point): Failure | undefined =>
   whyUnsupported(point, 'backup') ?? agreement.site.lacks(POINTS)
 
-/** Reads a backup into this peer's store, within its quota. All of the point stays there until the job ends. */
+/**
+ * Reads a backup into this peer's store, within its quota. All data of the backup's recovery point stays there until
+ * the job ends.
+ */
 export function* readBackup(context: Context, job: Job, place: string, backup: Backup): Routine {
   usePoint(context, job, backup.point)
   const full = new AbortController()

@@ -1,6 +1,7 @@
 /**
- * What this peer remembers of scheduled backups (node/features/backups/schedule.ts): as a host, when it has asked for those of its VMs and what it
- * was answered; as the peer of a place, when it looks next and what runs. All of it is in memory, and is learnt again after a restart.
+ * Tracks the state of scheduled backups (node/features/backups/schedule.ts). As a VM's host, this peer remembers when
+ * it requested each backup, and the answer. As the writer of a repository (a "place"), it queues the work for each VM
+ * (a "turn"). All of this state is in memory, and is rebuilt after a restart.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
@@ -21,7 +22,7 @@ type Ports = {
   readonly events: Events
 }
 
-/** Why the last backup and the last drill have failed; empty if they have not. */
+/** The reasons why the last backup and the last restore drill failed. A reason is empty after a success. */
 type Whys = { readonly backup: string; readonly drill: string }
 type Answer = Whys & { readonly isPending?: boolean | undefined }
 type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
@@ -31,7 +32,7 @@ type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; fai
 type Turn = {
   why: string
   drillWhy: string
-  /** The rule by which `notBeforeMs` was set. Empty until a turn has ended. */
+  /** The backup rule, as JSON, from which `notBeforeMs` was computed. It is empty until the first run has ended. */
   rule: string
   notBeforeMs: number
   drillNotBeforeMs: number
@@ -47,23 +48,32 @@ export type DueTurn = {
   isRunning: boolean
 }
 
-/** Between two questions of a host, and a fifth of the schedule's interval at most. */
+/**
+ * The interval at which a host polls the peer that writes its backups. It is capped at a fifth of the schedule's
+ * interval.
+ */
 const ASK_MS = 15_000
-/** A peer that restarts is back sooner. The wait begins again when the VM's host restarts or changes. */
+/**
+ * The time for which a backup writer may be silent before that counts as a failure. A restarting peer is back sooner.
+ * The wait begins again when the VM's host restarts or changes.
+ */
 const SILENT_MS = 60_000
 const RETRY_MS_MIN = 5_000
 const RETRY_MS_MAX = 15 * 60_000
-/** Between two looks at a place while nothing is due. So a disk that is gone is reported before the next backup needs it. */
+/**
+ * The interval at which a repository is checked while no backup is due. So a missing disk is reported before the next
+ * backup needs it.
+ */
 const LOOK_MS = 3_600_000
-/** A sweep reads the manifests of all backups of the place. */
+/** The shortest time between two garbage collections of a repository. Each reads the manifests of all its backups. */
 const SWEEP_MS = 6 * 3_600_000
-/** The hosts of other sites ask, too. */
+/** The most pairs of VM and repository that are tracked. Hosts of other sites request backups here too. */
 const TURNS_MAX = 10_000
-/** Backups that a schedule runs at once for one place; each has three packs in memory. */
+/** The most scheduled backups that run at once for one repository. Each backup holds three packs in memory. */
 const AT_ONCE = 2
-/** Each has a process. Those that hang do not count. */
+/** The most repositories that are written at once, since each needs a process. Hung repositories do not count. */
 const PLACES_AT_ONCE = 4
-/** A question may come this late, as over a slow link, and its turn still keeps its place in the queue. */
+/** How late a host's poll may arrive, as over a slow link, before its backup loses its position in the queue. */
 const LATE_MS = 10_000
 
 export const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
@@ -75,7 +85,7 @@ export class BackupTurns {
   readonly #isSilent: (place: string) => boolean
   readonly #asking = new Map<string, Asking>()
   readonly #turns = new Map<string, Turn>()
-  /** Turns that run or are due, the oldest first. One that waits expires when its host stops asking. */
+  /** The backups that are running or due, oldest first. A waiting backup is dropped when its host stops polling. */
   readonly #queue = new Map<string, DueTurn>()
   readonly #sweeps = new Map<string, { sweptMs: number; hasWaste: boolean }>()
   #isDrilling = false
@@ -86,7 +96,7 @@ export class BackupTurns {
     this.#events = events
   }
 
-  /** What operators see of the backups of a VM of this host. */
+  /** Returns the backup or drill failure, if any, that operators see on a VM of this host. */
   marksOf(vm: VmId): VmMarks {
     const own = [...this.#asking.values()].filter(({ wanted }) => wanted.vm === vm)
     for (const kind of ['backup', 'drill'] as const) {
@@ -106,7 +116,7 @@ export class BackupTurns {
     return this.#asking.values().find(({ failure }) => failure)?.failure
   }
 
-  /** Those of all rules of this host's VMs for which it is time to ask. */
+  /** Takes all backup rules of this host's VMs, and returns the rules whose writer is due to be polled. */
   toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Answer> })[] {
     const nowMs = this.#clock.nowMs()
     const byKey = new Map(all.map((each) => [`${each.vm} ${each.rule.via} ${each.rule.to}`, each]))
@@ -134,7 +144,7 @@ export class BackupTurns {
     asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
-    // A writer that has left the mesh is not worth waiting for.
+    // A writer that has left the mesh is reported at once, without waiting for SILENT_MS.
     else if (outcome.failure.code === 'NOT_FOUND' || nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = { ...before, backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}` }
     const why = asking.whys.backup
@@ -161,7 +171,10 @@ export class BackupTurns {
     return turn
   }
 
-  /** Queues the turn if it is time to look at the place. Returns the failures of earlier turns. */
+  /**
+   * Handles a host's poll. Queues a run for the VM if its repository is due for a check, and returns the failures of
+   * earlier runs.
+   */
   request(vm: VmId, rule: BackupRule): Answer {
     const { drill, every, to } = rule
     const nowMs = this.#clock.nowMs()
@@ -184,14 +197,14 @@ export class BackupTurns {
   }
 
   isFailing(): boolean {
-    // The turn of a rule that was removed stays, but is not asked for any more.
+    // The entry of a removed rule stays in the map, so entries that no host polls any more are ignored.
     const askedSinceMs = this.#clock.nowMs() - ASK_MS - LATE_MS
     return this.#turns
       .entries()
       .some(([key, turn]) => turn.why !== '' && (this.#queue.has(key) || turn.notBeforeMs > askedSinceMs))
   }
 
-  /** The keys of the turns that run or may begin. */
+  /** Returns the keys of the queued backups that are running or may begin. */
   admitted(): string[] {
     for (const [key, { expiresMs, isRunning }] of this.#queue)
       if (!isRunning && expiresMs < this.#clock.nowMs()) this.#queue.delete(key)
@@ -208,7 +221,10 @@ export class BackupTurns {
     return Object.assign(this.#queue.get(key) as DueTurn, { isRunning: true })
   }
 
-  /** @param outcome The time until something is due. */
+  /**
+   * Records the end of a run, and schedules the next run or a retry.
+   * @param outcome On success, the time until the next backup or drill is due.
+   */
   end({ rule, turn, vm }: DueTurn, outcome: Outcome<number>): void {
     this.#queue.delete(`${vm} ${rule.to}`)
     const waitMs = outcome.ok
@@ -220,13 +236,19 @@ export class BackupTurns {
     else if (outcome.failure.code !== 'CANCELLED') turn.why = describeFailure(outcome.failure).slice(0, 500)
   }
 
-  /** An operator has given this place new credentials or a new disk. */
+  /**
+   * Makes all backups to a repository due at once. Call it when an operator has given the repository new credentials or
+   * a new disk.
+   */
   retry(place: string): void {
     for (const [key, turn] of this.#turns)
       if (key.endsWith(` ${place}`)) turn.notBeforeMs = this.#clock.nowMs()
   }
 
-  /** Undefined while another drill runs: each needs the memory of a guest. Call the result at its end. */
+  /**
+   * Begins a restore drill, and returns the function to call at its end. Returns undefined if it is too early, or if
+   * another drill runs, since each drill needs a guest's memory.
+   */
   beginDrill(turn: Turn, everyMs: number): (() => void) | undefined {
     if (this.#isDrilling || this.#clock.nowMs() < turn.drillNotBeforeMs) return undefined
     this.#isDrilling = true
@@ -240,7 +262,10 @@ export class BackupTurns {
     this.#turnOf(vm, place).drillWhy = why
   }
 
-  /** The first backup after a start sweeps, because it is not known what was deleted before. */
+  /**
+   * Returns whether a repository is due for garbage collection. The first backup after the peer's start always triggers
+   * one, because earlier deletions are unknown.
+   */
   isSweepDue(place: string, hasDeleted: boolean): boolean {
     const state = this.#sweeps.get(place) ?? { sweptMs: -Infinity, hasWaste: true }
     this.#sweeps.set(place, state)

@@ -1,4 +1,7 @@
-/** Writes the kernel and the initrd of a container with `isolation: vm` into its machine folder. All that they need is on its disks. */
+/**
+ * Writes the kernel and the initrd of a container with `isolation: vm` into its machine folder. Both are built from the
+ * container's own disks.
+ */
 import { appendFile, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { must } from '../../../../protocols/outcome.ts'
@@ -28,11 +31,12 @@ import { emptyingOf } from '../disks/folder/emptying.ts'
 const SCRIPT_NAMES = ['init', 'sbin/enter', 'sbin/lease', 'sbin/shutdown']
 const CONSOLES = { 'x86-64': 'ttyS0,115200', arm64: 'ttyAMA0' }
 /**
- * Only a panic gets into the log, and the guest boots again after it. The initrd may take more than half of the memory. Freed memory is
- * zeroed, so that a move does not send it. The timer check fails on a busy host.
+ * The kernel command line. The kernel logs only a panic, and reboots after it. With ramfs the initrd may take more than
+ * half of the memory. Freed memory is zeroed, so that a move does not send it. The timer check is off, because it fails
+ * on a busy host.
  */
 const OPTIONS = 'quiet loglevel=1 panic=10 rootfstype=ramfs init_on_free=1 no_timer_check cryptomgr.notests'
-/** Where the header of a qcow2 file has the size of its disk. */
+/** The offset of the virtual disk size in a qcow2 header. */
 const SIZE_AT = 24
 
 export async function createBootFiles(
@@ -67,7 +71,7 @@ export async function createBootFiles(
     guestFiles(spec, process, blank, emptyingOf(machine, IMAGE_SLOT)),
   ))
     files.set(`container/${file}`, text)
-  // Linux unpacks one archive after the other.
+  // Appending a second cpio archive works because Linux unpacks concatenated archives in order.
   await appendFile(initrd, cpioOf(files))
   return { kernel, initrd, options: `console=${CONSOLES[arch]} ${OPTIONS}` }
 }
@@ -94,14 +98,17 @@ async function settingsIn(image: NbdExport): Promise<ContainerSettings | undefin
   return decodeSettings(last)
 }
 
-/** The guest would have to read all of it. */
+/**
+ * Returns whether a disk contains only zeros. The host checks this, because the guest would have to read the whole
+ * disk.
+ */
 async function isBlank(disk: NbdExport): Promise<boolean> {
   const isZeros = async ({ length, start }: Extent): Promise<boolean> => {
     for await (const part of partsOf(disk, start, length))
       if (!part.equals(Buffer.alloc(part.length))) return false
     return true
   }
-  // Nearly every used disk shows it here.
+  // Nearly every used disk has data in its first MiB, so that is checked first.
   if (!(await isZeros({ start: 0, length: Math.min(disk.bytes, 1024 ** 2) }))) return false
   const written: Extent[] = []
   await disk.runs(ALLOCATION, (run) => void ((run.flags & STATE_ZERO) === 0 && written.push(run)))

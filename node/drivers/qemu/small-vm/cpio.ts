@@ -3,7 +3,10 @@ import { dirname } from 'node:path'
 
 const [FOLDER, PROGRAM] = [0o040_755, 0o100_755]
 
-/** @param files By their paths, without the first slash. Their folders are added. */
+/**
+ * Builds a cpio archive of the files and their parent folders.
+ * @param files The contents by path, without a leading slash.
+ */
 export function cpioOf(files: ReadonlyMap<string, Uint8Array | string>): Buffer {
   const withParents = (path: string): string[] => (path === '.' ? [] : [...withParents(dirname(path)), path])
   const paths = [...new Set(files.keys().flatMap(withParents))].sort()
@@ -13,7 +16,8 @@ export function cpioOf(files: ReadonlyMap<string, Uint8Array | string>): Buffer 
 
 function entry(path: string, mode: number, content: Uint8Array | string = ''): Uint8Array[] {
   const bytes = Buffer.from(content)
-  // Inode, mode, user, group, links, time, size, two pairs of device numbers, length of the name, checksum.
+  // The header fields are inode, mode, user, group, links, time, size, two pairs of device numbers, name length and
+  // checksum.
   const fields = [0, mode, 0, 0, 1, 0, bytes.length, 0, 0, 0, 0, Buffer.byteLength(path) + 1, 0]
   const header = `070701${fields.map((field) => field.toString(16).padStart(8, '0')).join('')}${path}\0`
   return [Buffer.from(header), bytes].flatMap((part) => [part, Buffer.alloc(-part.length & 3)])

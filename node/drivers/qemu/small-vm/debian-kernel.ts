@@ -1,6 +1,7 @@
 /**
- * Makes a kernel and its initrd (kernel-image.ts) of Debian's packages. apt downloads and verifies them from this machine's sources, with
- * lists of its own. Nothing is installed and nothing of them is run, so it needs no root, and works for another architecture.
+ * Builds a kernel and its initrd (kernel-image.ts) from Debian's packages. apt downloads and verifies them from this
+ * machine's sources, using private package lists. No package is installed or run, so the build needs no root, and works
+ * for another architecture.
  */
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
@@ -14,7 +15,7 @@ const PLATFORMS = {
   arm64: { debian: 'arm64', loader: 'lib/ld-linux-aarch64.so.1' },
 }
 
-/** By their packages. */
+/** The programs that go into the initrd, by Debian package. */
 const PROGRAMS = {
   'busybox-static': ['busybox'],
   crun: ['crun'],
@@ -23,7 +24,10 @@ const PROGRAMS = {
   'util-linux': ['blkid'],
 }
 
-/** What init.sh loads together: at each boot, or for a volume with that file system. One that is built in has no file. */
+/**
+ * The groups of kernel modules that init.sh loads, at each boot or for a volume with the named file system. A built-in
+ * module has no file and is skipped.
+ */
 const MODULES = {
   boot: [
     'crc32c_generic',
@@ -42,19 +46,22 @@ const MODULES = {
   vfat: ['vfat', 'nls_cp437', 'nls_ascii', 'nls_utf8'],
 }
 
-/** Printers, modems, and the common serial adapters. The cloud kernel has no USB. */
+/** The USB modules for printers, modems and common serial adapters. Debian's cloud kernel has no USB support. */
 const USB_MODULES = ['xhci-pci', 'usblp', 'cdc-acm', 'ch341', 'cp210x', 'ftdi_sio', 'pl2303']
 
-/** 60 MB over a link of 512 kbit/s. */
+/** The timeout for each program that the build runs, which is enough to download 60 MB at 512 kbit/s. */
 const STEP_MS = 20 * 60_000
-/** The largest module has 5 MiB. */
+/** The limit on a program's output, which must hold a decompressed module. The largest module has 5 MiB. */
 const OUTPUT_BYTES_MAX = 64 * 1024 ** 2
 
 type Files = Map<string, Uint8Array | string>
-/** Paths by file name. */
+/** The paths of the unpacked files, by file name. */
 type Unpacked = ReadonlyMap<string, string>
 
-/** @param folder Empty. It gets about 300 MB, or twice that with USB. */
+/**
+ * Downloads Debian's packages and builds the kernel and initrd from them.
+ * @param folder An empty working folder. It receives about 300 MB, or twice that with USB.
+ */
 export async function debianKernel(
   arch: keyof typeof PLATFORMS,
   folder: string,
@@ -72,7 +79,7 @@ export async function debianKernel(
   const add = async (place: string, name: string): Promise<void> => {
     const content = await read(name)
     files.set(`${place}/${name}`, content)
-    // ldd would run the loader. A program has the names of its libraries as strings.
+    // The needed libraries are found among the strings of the binary, because ldd would run the loader.
     for (const library of content.toString('latin1').match(/(?<=\0)lib[\w.+-]+\.so\.\d+(?=\0)/g) ?? [])
       if (unpacked.has(library) && !files.has(`lib/${library}`)) await add('lib', library)
   }
@@ -89,14 +96,14 @@ async function download(arch: string, folder: string, newest: string): Promise<v
   const settings = [
     `Dir::State "${folder}"; Dir::State::status "${folder}/status";`,
     `Dir::Cache "${folder}"; Dir::Cache::pkgcache "cache";`,
-    // The hooks are about the host's own lists.
+    // The host's apt hooks are cleared, because they are meant for the host's own package lists.
     ...['Pre-Invoke', 'Post-Invoke', 'Post-Invoke-Success'].map((hook) => `#clear APT::Update::${hook};`),
     `APT::Architecture "${arch}"; APT::Architectures "${arch}"; Acquire::Languages "none";`,
   ]
   await writeFile(join(folder, 'apt.conf'), settings.join('\n'))
   const apt = async (program: string, ...args: string[]): Promise<string> =>
     String(await run(program, ['-c', 'apt.conf', ...args], folder))
-  // A source that fails matters only if it has the kernel.
+  // A failed update is reported only if the kernel cannot be found, since the failing source may be unrelated.
   const fault = await apt('apt-get', 'update', '--error-on=any').then(
     () => '',
     (error: Error) => ` (${error.message})`,
@@ -116,7 +123,8 @@ async function unpack(folder: string): Promise<Unpacked> {
   for (const name of await readdir(folder))
     if (name.endsWith('.deb')) await run('dpkg-deb', ['--extract', name, 'all'], folder)
   const entries = await readdir(join(folder, 'all'), { recursive: true, withFileTypes: true })
-  // The others have the names of programs too. The link in lib64 leads to this machine's loader.
+  // Only these folders are searched. Files elsewhere share the names of programs, and the link in lib64 leads to this
+  // machine's loader.
   const places = /^\/all(\/usr)?\/(s?bin$|boot$|etc$|lib\/(modules\/|[^/]+-linux-gnu$))/
   return new Map(
     entries
@@ -125,7 +133,7 @@ async function unpack(folder: string): Promise<Unpacked> {
   )
 }
 
-/** @returns Their files, each after those that it needs. */
+/** Adds kernel modules and their dependencies to `files`. Returns the file names in load order. */
 async function addModules(names: readonly string[], unpacked: Unpacked, files: Files): Promise<string[]> {
   const order: string[] = []
   for (const name of names) {

@@ -1,4 +1,7 @@
-/** What the host tells a container's small VM: the files in /container/ of its initrd, which init.sh and crun read. Pure. */
+/**
+ * Builds the configuration of a container's small VM: the files in /container/ of its initrd, which init.sh and crun
+ * read. The code is pure.
+ */
 import { posix } from 'node:path'
 import type { ContainerProcess } from '../../../vm/container-process.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
@@ -6,15 +9,18 @@ import type { VmSpec } from '../../../vm/spec.ts'
 import { VM_DEVICES_MAX } from '../../../../protocols/limits.ts'
 import { renamesFolders } from '../../../vm/runtimes.ts'
 
-/** Docker's, without MKNOD: a device file would lead to the disks. */
+/** Docker's default capabilities without MKNOD, because a device file would give access to the disks. */
 const CAPABILITIES =
   'AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT'
 const OF_SYSTEMS =
   'DAC_READ_SEARCH IPC_LOCK IPC_OWNER LEASE LINUX_IMMUTABLE NET_ADMIN SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
-/** The kernel's own limit of 4,096 is too low for servers. */
+/** The container's limit of open files. The kernel's default of 4,096 is too low for servers. */
 const OPEN_FILES = 524_288
 
-/** By their fixed major numbers, so that they serve a device that is plugged in later. */
+/**
+ * The device files for USB printers, modems and serial adapters. They are created in advance with fixed major numbers,
+ * so they work for a device that is plugged in later.
+ */
 const USB_NODES = Object.entries({ 'usb/lp': 180, ttyACM: 166, ttyUSB: 188 }).flatMap(([name, major]) =>
   Array.from({ length: VM_DEVICES_MAX }, (_, minor) => ({
     path: `/dev/${name}${minor}`,
@@ -25,7 +31,11 @@ const USB_NODES = Object.entries({ 'usb/lp': 180, ttyACM: 166, ttyUSB: 188 }).fl
   })),
 )
 
-/** @param blank Slots of the disks that have only zeros. @param emptying As in ../disks/folder/emptying.ts. */
+/**
+ * Returns the contents of the files in /container/, by name.
+ * @param blank The slots of the disks that contain only zeros.
+ * @param emptying The token that requests the deletion of the container's changes (../disks/folder/emptying.ts).
+ */
 export const guestFiles = (
   spec: VmSpec,
   process: ContainerProcess,
@@ -40,7 +50,7 @@ export const guestFiles = (
   'resolv.conf': '',
 })
 
-/** Outer ones first. */
+/** Returns the container's volume mounts, with parent paths before the paths below them. */
 const mountsOf = (spec: VmSpec): { slot: number; path: string; mode: string }[] =>
   slotted(spec)
     .flatMap(({ mount: path, readOnly, slot }) =>
@@ -51,7 +61,10 @@ const mountsOf = (spec: VmSpec): { slot: number; path: string; mode: string }[] 
 type Card = VmSpec['nics'][number]
 
 const isFixed = ({ address, address6 }: Card): boolean => (address ?? address6) !== undefined
-/** A second client would get a second address from the LAN's DHCP server. */
+/**
+ * Returns whether a system container configures this NIC itself. A second DHCP client would get a second address from
+ * the LAN's server.
+ */
 const isLeftToSystem = (card: Card): boolean => card.kind === 'bridge' && !isFixed(card)
 
 const quoted = (word: string | number): string => `'${String(word).replaceAll("'", `'\\''`)}'`
@@ -65,7 +78,7 @@ function settingsOf(
 ): string {
   const cards = spec.nics.flatMap((card, at) => {
     const { address, address6, gateway = '', gateway6 = '', kind, nameServers } = card
-    // Only a router knows the names of its network, so it is asked first.
+    // The DNS server of a Godwit network is ranked first, because only that network's router knows its names.
     const rank = `${kind === 'network' ? 0 : 1}${at}`
     return [
       call('card', at, isFixed(card) || (system && isLeftToSystem(card)) ? '' : rank),
@@ -91,7 +104,10 @@ function settingsOf(
   ].join('\n')
 }
 
-/** The VM isolates and limits it, so it has no user namespace and no seccomp, and the VM's network. */
+/**
+ * Returns the OCI configuration for crun. The VM already isolates and limits the container, so it has no user namespace
+ * and no seccomp filter, and uses the VM's network.
+ */
 function configOf(spec: VmSpec, process: ContainerProcess): object {
   const { argv, system } = process
   const mount = (destination: string, type: string, options: string, source = type): object => ({
@@ -135,7 +151,7 @@ function configOf(spec: VmSpec, process: ContainerProcess): object {
   }
 }
 
-/** Of its command, and of those of `vm exec`. */
+/** Returns the OCI process settings for the container's command and for the commands of `vm exec`. */
 function termsOf({ env, system, user, workdir }: ContainerProcess): object {
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')

@@ -1,4 +1,4 @@
-/** What the QEMU driver does otherwise for a container with `isolation: vm`. The guest's side is init.sh. */
+/** Holds the QEMU driver's special cases for a container with `isolation: vm`. The guest's side is init.sh. */
 import { isSmallVm } from '../../../vm/runtimes.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import type { GuestAgent } from '../guest-agent.ts'
@@ -10,10 +10,13 @@ import { GodwitError } from '../../../../protocols/errors.ts'
 export const hasContainer = ({ spec }: Pick<MachineRecord, 'spec'> = {}): boolean =>
   spec !== undefined && isSmallVm(specOf({ spec }))
 
-/** On a busy host without KVM. */
+/** The time that a container's VM gets to boot, which allows for a busy host without KVM. */
 const BOOT_MS = 120_000
 
-/** The command for the agent, which runs outside the container. Waits for a container that still boots. */
+/**
+ * Wraps a command so that the guest agent, which runs outside the container, runs it inside. Waits for a container that
+ * is still booting.
+ */
 export async function forAgent(
   command: GuestCommand,
   folder: MachineFolder,
@@ -32,10 +35,13 @@ export async function forAgent(
   return { ...command, path: '/sbin/enter', args: [JSON.stringify([command.path, ...command.args])] }
 }
 
-/** Of the last line that init.sh writes. */
+/** The maximum length of the final status line that init.sh writes to the serial log. */
 const LINE_BYTES_MAX = 200
 
-/** Why the container has ended, unless it was stopped or its status is 0. Its VM powers off either way. */
+/**
+ * Returns why a container has failed, or undefined if it was stopped or exited with status 0. The serial log decides,
+ * because the VM powers off in either case.
+ */
 export async function failureIn(folder: MachineFolder, record: MachineRecord): Promise<string | undefined> {
   if (!hasContainer(record)) return undefined
   const tail = await readTail(folder.serialLog, LINE_BYTES_MAX)

@@ -1,16 +1,16 @@
 /**
- * The image from which a container with `isolation: vm` boots (node/vm/kernel-disc.ts):
+ * Writes and reads the image from which a container with `isolation: vm` boots (node/vm/kernel-disc.ts):
  *
  *   4 KiB of JSON, padded with zeros │ the initrd │ the kernel │ zeros up to a whole MiB
  *
- * It has only Debian's files (debian-kernel.ts). The host adds Godwit's scripts at each start, so these may use nothing that an image of
- * an earlier version lacks.
+ * It has only Debian's files (debian-kernel.ts). The host adds Godwit's scripts at each start, so those scripts may use
+ * nothing that an image of an earlier version lacks.
  */
 import { z } from 'zod'
 
 const HEADER_BYTES = 4_096
 const MIB = 1024 ** 2
-/** Each start copies both. Debian's have about 30 MiB. */
+/** The allowed size of the kernel and of the initrd, both of which each start copies. Debian's files have about 30 MiB. */
 const length = z
   .int()
   .min(1)
@@ -38,7 +38,10 @@ export function kernelImageOf({ arch, initrd, kernel }: Kernel): Buffer {
 
 type Readable = { readonly bytes: number; read(position: number, into: Buffer): Promise<unknown> }
 
-/** A MiB at a time. Each part is valid until the next one is asked for. */
+/**
+ * Reads a range of an image one MiB at a time. The buffer is reused, so each part is valid only until the next part is
+ * requested.
+ */
 export async function* partsOf(image: Readable, start: number, bytes: number): AsyncGenerator<Buffer> {
   const buffer = Buffer.alloc(Math.min(bytes, MIB))
   for (let at = 0; at < bytes; at += MIB) {
@@ -50,7 +53,7 @@ export async function* partsOf(image: Readable, start: number, bytes: number): A
 
 type Opened = { readonly arch: string } & Readonly<Record<'initrd' | 'kernel', AsyncIterable<Buffer>>>
 
-/** Undefined for any other image. */
+/** Returns the kernel and initrd in a kernel image, or undefined for any other image. */
 export async function kernelIn(image: Readable): Promise<Opened | undefined> {
   const text = Buffer.alloc(Math.min(HEADER_BYTES, image.bytes))
   await image.read(0, text)

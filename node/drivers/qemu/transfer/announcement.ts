@@ -1,28 +1,37 @@
-/** For a guest that runs again: tells the network's switches where it is now, and sets its clock, which was stopped during the pause. */
+/**
+ * Announces a resumed guest's location to the network's switches, and sets the guest's clock, which stood still during
+ * the pause.
+ */
 import { clockState } from '../host-clock.ts'
 import type { GuestAgent } from '../guest-agent.ts'
 import type { Qmp } from '../qmp.ts'
 
-/** Packets that a guest's cards send, with pauses that grow from `initial` by `step` to `max` ms: what QEMU does after a migration. */
+/**
+ * The schedule of the announcement packets, the same as QEMU uses after a migration. The gaps grow from `initial` by
+ * `step` up to `max` ms.
+ */
 const PACKETS = { initial: 50, max: 550, rounds: 5, step: 100 }
-/** NTP's step threshold. A guest corrects less than this itself, and without a jump. */
+/** NTP's step threshold. A guest corrects a smaller clock error itself, without a jump. */
 const STEP_MS = 128
 
-/** Runs in the background. A guest without an agent corrects its clock itself. */
+/**
+ * Sends the announcement packets and sets the guest's clock, in the background. A guest without an agent must correct
+ * its clock itself.
+ */
 export function announce(qmp: Qmp, agent: GuestAgent): void {
   void qmp.execute('announce-self', PACKETS).catch(() => {})
   void setClock(agent).catch(() => {})
 }
 
 /**
- * A host that says that its clock is not synchronised leaves the guest's alone. One that cannot tell only sets it forward, because a
- * pause cannot have made it fast.
+ * Sets the guest's clock to the host's time, unless the host reports that its own clock is not synchronised. A host
+ * that cannot tell only moves the guest's clock forward, because a pause cannot have made that clock fast.
  */
 export async function setClock(
   agent: Pick<GuestAgent, 'execute'>,
   isSynchronised = clockState,
 ): Promise<void> {
-  // A busy agent may take seconds to answer at first, and the times would be old.
+  // The agent is pinged first. Its first answer may take seconds, which would make the measured times stale.
   await agent.execute('guest-ping')
   const isRight = await isSynchronised()
   if (isRight === false) return

@@ -1,10 +1,11 @@
 /**
- * QEMU pauses a guest once it expects to send the rest in the time that it is given. That is short at first and doubles again and again,
- * so a guest that is a little busy has a pause of its own length, and not a long move.
+ * Makes the migration of a busy guest converge. QEMU pauses a guest once it expects to send the remaining memory within
+ * the downtime limit. That limit starts short and doubles repeatedly, so a slightly busy guest gets the downtime that
+ * it needs instead of a long move.
  *
- * What happens to one that changes its memory faster than the link carries it:
+ * The option `ifBusy` decides what happens to a guest that changes its memory faster than the link carries it:
  *
- *   wait       the move goes on until it does
+ *   wait       the move goes on until it converges
  *   throttle   QEMU slows the guest down more and more (`auto-converge`); if that does not help in time, as `abort`
  *   warm       it is paused, however long the rest takes
  *   abort      the move ends, and the guest runs on here
@@ -16,18 +17,23 @@ import type { MoveOptions } from '../../../../protocols/move/messages.ts'
 import type { PauseTerms, SendOrder } from '../../guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
 
-/** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
+/**
+ * The time after the first memory pass at which a guest counts as too busy. Only changes are left by then, so the guest
+ * must be writing about as fast as the link carries.
+ */
 const BUSY_MS = 20_000
 /**
- * A throttled guest is too slow for its clients, and pages that are sent again look like progress. So the move ends after `msMax` of it,
- * or when the guest has had only 1 % of its CPUs for `fullMs` and for `fullPasses` over its memory: then nothing is left to try.
+ * The limits of CPU throttling. A throttled guest is too slow for its clients, and resent pages look like progress. So
+ * the move is aborted after `msMax` of throttling. It is also aborted once the guest has had only 1 % of its CPU time
+ * for `fullMs` and for `fullPasses` memory passes, because nothing is left to try.
  */
 const THROTTLE = { msMax: 600_000, full: 99, fullMs: 30_000, fullPasses: 2 }
-/** The most that QEMU takes. */
+/** The largest `downtime-limit` that QEMU accepts. */
 const PAUSE_MS_MAX = 2_000_000
 /**
- * QEMU judges by how fast its socket was read, before the codec: what is really left is far less. From 1 s on, clients notice more than a
- * slow answer.
+ * The first and last downtime limit, and the time after which the limit doubles. QEMU estimates from the speed at which
+ * its socket is read, before the codec, so far less data is really left. From 1 s on, clients notice more than a slow
+ * answer.
  */
 const PAUSES_MS = { first: 30, last: 1_000, doublesAfter: 3_000 }
 
@@ -47,7 +53,10 @@ const tooBusy = (vm: string, more: string): GodwitError =>
     next: `godwit vm move ${vm} --on-nonconverge warm`,
   })
 
-/** `passes`: QEMU's `dirty-sync-count`. `throttle`: the percentage of its time that it takes from the guest. */
+/**
+ * A sample of a migration. `passes` is QEMU's `dirty-sync-count`, and `throttle` is the percentage of CPU time that
+ * QEMU takes from the guest.
+ */
 type Sample = { readonly passes: number; readonly throttle: number }
 
 export class BusyGuest {
@@ -82,12 +91,15 @@ export class BusyGuest {
     return this.#ifBusy === 'throttle'
   }
 
-  /** Before the migration begins. */
+  /** Sets the initial downtime limit. Call it before the migration begins. */
   begin(qmp: Qmp): Promise<unknown> {
     return allowPause(qmp, Math.min(this.#firstMs, this.#pauseMsMax))
   }
 
-  /** @throws GodwitError MOVE_REFUSED */
+  /**
+   * Raises the downtime limit as time passes, and applies `ifBusy` if the migration does not converge.
+   * @throws GodwitError MOVE_REFUSED
+   */
   async check(qmp: Qmp, sample: Sample, nowMs = performance.now()): Promise<void> {
     const { passes, throttle } = sample
     if (this.#isThrottledInVain(sample, nowMs))
@@ -98,7 +110,7 @@ export class BusyGuest {
     if (busyMs >= this.#busyMs) {
       this.#hasActed = true
       if (this.#ifBusy === 'abort') throw tooBusy(this.#vm, '')
-      // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
+      // The pause is forced through the downtime limit. After a `stop`, the guest would stay paused if the peer died.
       if (this.#ifBusy === 'warm') await allowPause(qmp, PAUSE_MS_MAX)
       return
     }

@@ -1,15 +1,16 @@
 /**
- * The blocks of a running guest's disks that have changed since its images, read in rounds. QEMU notes writes in a bitmap for each
- * round:
+ * Reads, in rounds, the blocks of a running guest's disks that have changed since its images. QEMU tracks writes in a
+ * bitmap for each round:
  *
  *   track ──▶ round 0: since the images ──▶ round 1: during round 0 ──▶ … ──▶ the last round, of a paused guest
  *
- * A block that changes while it is read belongs to the next round too, so only the last one has to be exact. It costs the paused guest
- * one request for each disk, because the next round is always prepared: its bitmap is exported while the guest writes. QEMU refuses to
- * export a bitmap in use together with its disk, which is writable. So the bitmap is exported with an empty read-only disk in its place.
+ * A block that changes while it is read belongs to the next round too, so only the last round has to be exact. It costs
+ * the paused guest one request for each disk, because the next round is always prepared: its bitmap is exported while
+ * the guest writes. QEMU refuses to export a bitmap in use together with its disk, which is writable. So the bitmap is
+ * exported with an empty read-only disk in its place.
  *
- * When QEMU hands a disk over it writes the bitmaps that are stored with it, and waits for the disk several times. So during a transfer
- * the changes since the image (../disks/captures/frozen-disks.ts) are noted in memory alone.
+ * When QEMU hands a disk over it writes the bitmaps that are stored with it, and waits for the disk several times. So
+ * during a transfer the changes since the image (../disks/captures/frozen-disks.ts) are tracked only in memory.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
@@ -31,14 +32,20 @@ import { SENT, SINCE } from '../disks/captures/frozen-disks.ts'
 import { nextEvent, type Qmp } from '../qmp.ts'
 
 const ROUND = 'godwit-moving-'
-/** Followed by the image: what `godwit-since-<image>` has outside of a transfer. */
+/**
+ * The name prefix of the in-memory bitmap that replaces `godwit-since-<image>` during a transfer. The image id follows
+ * the prefix.
+ */
 const KEPT = 'godwit-kept-'
-/** The nodes beside which bitmaps are exported. */
+/** The name prefix of the empty read-only nodes with which the bitmaps are exported. */
 const EMPTY = 'moving-'
-/** The least that guests write. A bitmap takes 32 KiB for each GiB of disk. */
+/**
+ * The granularity of the bitmaps, which is the smallest write that guests make. A bitmap takes 32 KiB for each GiB of
+ * disk.
+ */
 const BLOCK_BYTES = 4096
 const PIECE_BYTES = 256 * 1024
-/** Asked for and not yet passed on, of a disk: at most 8 MiB. */
+/** The most pieces of a disk that are read ahead of the link, which is 8 MiB. */
 const AHEAD_PIECES_MAX = 32
 
 type Sink = Pick<OutgoingStream, 'blocks' | 'zeros'>
@@ -48,12 +55,18 @@ type Disk = {
   readonly node: string
   readonly content: NbdExport
 }
-/** Of a disk before the transfer. `first`: the changes since the image that was sent; a recovery point may have made a newer one. */
+/**
+ * The names of a disk's bitmaps before the transfer. `first` has the changes since the image that was sent, which may
+ * be older than the image of the latest recovery point.
+ */
 type Bitmaps = { readonly first: string; readonly all: readonly string[] }
-/** One disk in one round. */
+/** The dirty bitmap of one disk for one round, with the NBD export through which it is read. */
 type Changes = { readonly disk: Disk; readonly bitmap: string; readonly status: NbdExport }
 
-/** @param socket Where QEMU may listen for this process. */
+/**
+ * Begins to track the disk changes since `images`, and returns the object that sends them to `sink` in rounds.
+ * @param socket The path at which QEMU's NBD server may listen for the peer.
+ */
 export async function trackChanges(
   { qmp, socket }: { readonly qmp: Qmp; readonly socket: string },
   images: readonly ImageId[],
@@ -85,14 +98,14 @@ export async function trackChanges(
   return rounds
 }
 
-/** Ends what `trackChanges` has begun, for a guest that runs on here. */
+/** Undoes `trackChanges` and restores the persistent bitmaps, for a guest that stays on this host. */
 export async function restoreBitmaps(qmp: Qmp): Promise<void> {
   await forgetRounds(qmp)
   await change(qmp, (node, kept, others) => {
     if (!kept.startsWith(KEPT)) return []
     const name = SINCE + kept.slice(KEPT.length)
     const restore = [bitmapAction('add', node, name, { persistent: true }), mergeAction(node, name, [kept])]
-    // A newer image has one.
+    // The kept bitmap is obsolete if a newer image already has a persistent bitmap.
     const isOld = others.some((other) => other.startsWith(SINCE))
     return [...(isOld ? [] : restore), bitmapAction('remove', node, kept)]
   })
@@ -121,7 +134,7 @@ class Rounds {
   readonly #sink: Sink
   readonly #disks: Disk[] = []
   #number = 0
-  /** What changes now. */
+  /** The bitmaps that currently record the guest's writes. */
   #current: readonly Changes[] = []
   #running: Promise<void> = Promise.resolve()
 
@@ -170,7 +183,7 @@ class Rounds {
     return Promise.all(changes)
   }
 
-  /** Passes on what has changed since the last round. */
+  /** Sends the blocks that have changed since the last round. */
   round(): Promise<void> {
     this.#running = this.#round()
     return this.#running
@@ -186,21 +199,24 @@ class Rounds {
     await this.#qmp.execute('transaction', { actions })
   }
 
-  /** Resolves when its bitmap is free. */
+  /** Deletes an NBD export, and resolves when QEMU has released the export's bitmap. */
   async #deleteExport(id: string): Promise<void> {
     const deleted = nextEvent(this.#qmp, 'BLOCK_EXPORT_DELETED', { id })
     await this.#qmp.execute('block-export-del', { id, mode: 'hard' })
     await Promise.race([deleted, this.#qmp.closed])
   }
 
-  /** Of a paused guest. */
+  /** Sends the final changes. The guest must be paused. */
   async lastRound(): Promise<void> {
-    // What it has not read yet is in no other bitmap.
+    // A round in progress must finish, because the blocks that it has not read yet are in no other bitmap.
     await this.#running
     await Promise.all(this.#current.map(async (each) => this.#pass(each, await changedExtents(each))))
   }
 
-  /** Has many reads in flight, and reads ahead while the link takes what was read. */
+  /**
+   * Reads a disk's changed extents and sends them in order. Many reads are in flight while the link takes the earlier
+   * pieces.
+   */
   async #pass({ disk: { index, content } }: Changes, changed: readonly ChangedExtent[]): Promise<void> {
     for (const { start, length, isZeros } of changed)
       if (isZeros) await this.#sink.zeros(index, start, length)
@@ -210,7 +226,7 @@ class Rounds {
       const passed = Promise.all([content.read(start, piece), ahead.at(-1)]).then(() =>
         this.#sink.blocks(index, start, piece),
       )
-      // It is awaited below. Until then a failure must not end this process.
+      // The promise is awaited below. Until then this handler prevents an unhandled rejection.
       passed.catch(() => {})
       if (ahead.push(passed) >= AHEAD_PIECES_MAX) await ahead.shift()
     }

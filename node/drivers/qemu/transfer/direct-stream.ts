@@ -1,6 +1,7 @@
 /**
- * QEMU's own stream from host to host: several connections, each compressed with zstd and encrypted with a key that the destination makes
- * for one attempt. It carries only the memory. Changed blocks and the last word cross in the migration stream, as on the other path.
+ * Sets up a direct migration from QEMU to QEMU. It uses several connections (multifd), each compressed with zstd and
+ * encrypted with a key that the destination creates for one attempt. It carries only the memory. Changed disk blocks
+ * and the final acknowledgement still use the peers' migration stream.
  */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -15,14 +16,23 @@ import { addKey, keyFileIn, type KeyPlace } from '../pairing/copy-address.ts'
 import type { Qmp } from '../qmp.ts'
 import { type Migration, setCapabilities } from './migration.ts'
 
-/** More channels are no faster, and take more CPU time from guests. Both ends need the same number. */
+/**
+ * The number of multifd channels, which must be the same at both ends. More channels are no faster, and take more CPU
+ * time from guests.
+ */
 const CHANNELS = 4
 const KEY = 'migration-key'
-/** Inside a site. QEMU cannot cancel a migration while it dials, so the peer tries the port first. */
+/**
+ * The timeout for a test connection to the destination, which is in the same site. QEMU cannot cancel a migration while
+ * it connects, so the peer tries the port first.
+ */
 const DIAL_MS = 3_000
 const SS_MS = 2_000
 
-/** With a shared key GnuTLS would choose ChaCha20, which takes several times as long on a CPU with AES instructions. */
+/**
+ * A GnuTLS priority string that prefers AES. With a pre-shared key GnuTLS would choose ChaCha20, which is several times
+ * slower on a CPU with AES instructions.
+ */
 const AES_FIRST = 'NORMAL:-CIPHER-ALL:+AES-128-GCM:+CHACHA20-POLY1305'
 const hasAes = (): boolean => /\baes\b/.test(textOf('/proc/cpuinfo', 'utf8'))
 
@@ -31,7 +41,8 @@ export type Listening = { readonly host: string; readonly ports: string }
 async function useKey(qmp: Qmp, endpoint: 'client' | 'server', key: string, place: KeyPlace): Promise<void> {
   await qmp.execute('migrate-set-parameters', { 'tls-creds': '' })
   await addKey(qmp, { id: KEY, endpoint, key, ...(hasAes() && { priority: AES_FIRST }) }, place)
-  // Never `return-path`: two threads then use one session of GnuTLS, and the source's QEMU aborts when the link fails.
+  // Never enable `return-path`. Two threads would then share one GnuTLS session, and the source's QEMU would abort when
+  // the link fails.
   await setCapabilities(qmp, ['multifd'])
   await qmp.execute('migrate-set-parameters', {
     'tls-creds': KEY,
@@ -42,7 +53,10 @@ async function useKey(qmp: Qmp, endpoint: 'client' | 'server', key: string, plac
 
 const listenersSchema = z.object({ 'socket-address': z.tuple([z.object({ port: z.coerce.number() })]) })
 
-/** The key's file is read for each connection, so it stays until `forgetKey`. */
+/**
+ * Makes the destination's QEMU listen for a direct migration. QEMU reads the key file for each connection, so the file
+ * stays until `forgetKey`.
+ */
 export async function listenDirectly(
   qmp: Qmp,
   { host, ports }: Listening,
@@ -62,7 +76,7 @@ const channelTo = (address: object): Record<string, unknown> => ({
   channels: [{ 'channel-type': 'main', addr: { transport: 'socket', type: 'inet', ...address } }],
 })
 
-/** The source's end. */
+/** The source's end of a direct migration. */
 export class DirectStream {
   wireBytes = 0
   memoryBytes = 0
@@ -73,7 +87,7 @@ export class DirectStream {
     this.#address = address
   }
 
-  /** @returns The arguments of `migrate`. */
+  /** Tests the destination's port, gives QEMU the key, and returns the arguments for `migrate`. */
   async prepare(qmp: Qmp, place: KeyPlace, vm: string): Promise<Record<string, unknown>> {
     const { host, key, port } = this.#address
     const socket = connect(port, host)
@@ -93,7 +107,10 @@ export class DirectStream {
     this.memoryBytes = Math.max(this.memoryBytes, ram['normal-bytes'])
   }
 
-  /** QEMU answers no question while it sends the rest of a paused guest, so the kernel is asked. */
+  /**
+   * Updates the byte counts from the kernel's TCP statistics, because QEMU answers no query while it sends the last
+   * memory of a paused guest.
+   */
   async askKernel(): Promise<void> {
     const { host, port } = this.#address
     const sockets = await outputOf(['ss', '-Htin', 'dst', `[${host}]:${port}`], SS_MS)

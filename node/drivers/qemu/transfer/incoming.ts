@@ -1,6 +1,6 @@
 /**
- * Takes in a guest that comes from another host while it runs there: QEMU reads its memory from a socket, or from the source's QEMU, and an export of QEMU's own
- * writes the blocks of its disks that have changed since the images.
+ * Receives a guest in a live move. QEMU reads the memory from a local socket, or directly from the source's QEMU. The
+ * disk blocks that have changed since the images are written through QEMU's NBD server.
  *
  *   a machine waits ──▶ memory and blocks, in any order ──▶ loaded and on disk: held
  *         └──────────────────────┴── a failure: its process is ended, and nothing of it is left
@@ -20,14 +20,14 @@ import { causeOf } from './last-words.ts'
 import { connectMemory, type IncomingMemory } from './memory-socket.ts'
 import { setCapabilities, usePlainStream } from './migration.ts'
 
-/** QEMU has read everything by then, and restores the devices. */
+/** The time that QEMU gets to restore the guest's devices after it has read the whole stream. */
 const LOAD_MS = 30_000
 
 /**
  * Prepares a QEMU that was started with `-incoming defer`.
  *
- * @param arrived Called when the guest is here.
- * @param listening Where the source's QEMU may connect. If this QEMU cannot listen there, it reads from a socket.
+ * @param arrived Is called when the guest's memory and disks are complete.
+ * @param listening Where the source's QEMU may connect. If this QEMU cannot listen there, it reads from a local socket.
  */
 export async function receiveGuest(
   guest: Guest,
@@ -51,7 +51,7 @@ export async function receiveGuest(
   let isHere = false
   const fail = (): void => {
     memory?.close()
-    // A second migration stream cannot take back what the first one has brought.
+    // A guest that has arrived is not killed, so the failure of a second migration stream cannot undo the first.
     if (!isHere) guest.process.kill().catch(() => {})
   }
   const explained = (step: Promise<void>): Promise<void> =>
@@ -64,12 +64,13 @@ export async function receiveGuest(
       within('loading the guest', LOAD_MS, () => loaded),
       ...disks.map((disk) => disk.flush()),
     ])
-    // The guest could not write while another writer has its disks.
+    // The NBD exports are closed, because the guest cannot write while its disks have another writer.
     for (const disk of disks) await disk.close()
     await qmp.execute('nbd-server-stop')
     await arrived()
     isHere = true
-    // An earlier version of the peer would not undo these settings.
+    // The direct migration's settings are reset once the guest is woken, because a peer of an earlier release would not
+    // reset them.
     if (direct !== undefined)
       guest.woken.then(() => Promise.all([forgetKey(guest.keyPlace), usePlainStream(qmp)])).catch(() => {})
   }
@@ -95,7 +96,7 @@ async function listenLocally({ folder, record }: Guest, qmp: Qmp): Promise<Incom
   return connectMemory(path, record.name)
 }
 
-/** QEMU ends when it cannot use what it has read. */
+/** Resolves when QEMU has loaded the guest. Rejects if QEMU exits, which it does when it cannot use the stream. */
 function whenLoaded(qmp: Qmp, vm: string): Promise<void> {
   const ended = qmp.closed.then(() => Promise.reject(qemuFailure(vm, 'QEMU could not load the guest')))
   const loaded = Promise.race([nextEvent(qmp, 'MIGRATION', { status: 'completed' }), ended])

@@ -1,4 +1,4 @@
-/** Why a QEMU has ended during a transfer. It tells that only on its standard error, which its keeper logs. */
+/** Finds out why a QEMU has exited during a transfer. QEMU reports the reason only on stderr, which its keeper logs. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants } from 'node:os'
 import { failureOf, type GodwitError } from '../../../../protocols/errors.ts'
@@ -12,12 +12,15 @@ import { idle } from '../../common/waits.ts'
 
 export type Side = 'source' | 'destination'
 
-/** A QEMU that ends closes its sockets one after the other, and frees its memory in between. */
+/**
+ * The time to wait for the QMP socket to close after another socket has. An exiting QEMU closes its sockets one by one,
+ * and frees its memory in between.
+ */
 const CLOSE_MS = 1_000
-/** Until its keeper has written the exit status. */
+/** The time to wait for the keeper to write QEMU's exit status. */
 const EXIT_MS = 3_000
 
-/** The failure of a transfer whose QEMU has ended. */
+/** Returns the error for a transfer whose QEMU has exited, with QEMU's last messages. */
 export async function endOf(guest: Guest, side: Side): Promise<GodwitError> {
   await Promise.race([guest.ended, idle(EXIT_MS)])
   const { folder, record } = guest
@@ -28,12 +31,16 @@ export async function endOf(guest: Guest, side: Side): Promise<GodwitError> {
   return qemuFailure(record.name, lastWords(side, log, status))
 }
 
-/** `thrown`, unless it only follows from the end of QEMU, as that of a closed socket does. */
+/**
+ * Returns the root cause of a failed transfer. That is `thrown`, unless `thrown` only follows from QEMU's exit, as a
+ * closed socket does.
+ */
 export async function causeOf(thrown: unknown, guest: Guest, qmp: Qmp, side: Side): Promise<unknown> {
   if (!['HYPERVISOR', 'IO', 'INTERNAL'].includes(failureOf(thrown).code)) return thrown
   const hasEnded = await Promise.race([
     qmp.closed.then(() => true),
-    // The source's QEMU outlives every failure of a migration. The destination's may still answer on its way out.
+    // The source's QEMU survives every failed migration, so a query shows whether it lives. The destination's QEMU may
+    // still answer while it exits, so it is given time.
     side === 'source'
       ? qmp.execute('query-status').then(
           () => false,
@@ -45,9 +52,10 @@ export async function causeOf(thrown: unknown, guest: Guest, qmp: Qmp, side: Sid
 }
 
 /**
- * QEMU's last line, after those before it if there is room: they often have the cause, and the last one only "load of migration failed".
+ * Describes QEMU's exit with its last log lines, up to three if they fit. The earlier lines often have the cause, while
+ * the last says only "load of migration failed".
  *
- * @param status As a shell counts it.
+ * @param status The exit status as a shell reports it.
  */
 export function lastWords(side: Side, log: readonly string[], status: number | undefined): string {
   const lines = log
@@ -56,7 +64,7 @@ export function lastWords(side: Side, log: readonly string[], status: number | u
   const signal = Object.entries(constants.signals).find(([, number]) => 128 + number === status)?.[0]
   const head = `QEMU at the ${side} ${signal === undefined ? 'has ended' : `was ended by ${signal}`}`
   const told = (count: number): string => `${head}: ${lines.slice(-count).join('; ')}`
-  // A QEMU that is killed says nothing: its lines are those of earlier attempts.
+  // A killed QEMU prints nothing, so any log lines are from earlier attempts.
   if (lines.length === 0 || signal === 'SIGKILL') return head
   return told([3, 2].find((count) => told(count).length <= WHY_CHARS_MAX) ?? 1).slice(0, WHY_CHARS_MAX)
 }

@@ -7,25 +7,28 @@ import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
 import type { Qmp } from '../qmp.ts'
 import type { Arch } from '../../../vm/hardware.ts'
 
-/** For a Debian server the prediction is then off by some 7 %. QEMU prints a page in one to five milliseconds. */
+/**
+ * The number of sampled pages. With it the prediction for a Debian server is off by about 7 %. QEMU prints a page in
+ * one to five milliseconds.
+ */
 const SAMPLE_PAGES = 1_024
 /** The pages are read in these passes over the whole memory. Each number is the first page of a pass. */
 const PASSES = [0, 1]
 /** A slow or busy host begins no second pass after this time, because an operator waits. */
 const SAMPLE_MS = 1_000
-/** QEMU queues this many commands, and prints the next page while the peer parses the last one. */
+/** The number of page requests in flight, so that QEMU prints the next page while the peer parses the previous page. */
 const PAGES_AT_ONCE = 4
-/** Below it are devices, which act when they are read. */
+/** The lowest sampled address. Devices are mapped below it, and reading them has side effects. */
 const FIRST_ADDRESS = 1024 ** 2
 /** A machine of type q35 with at least `from` bytes has `low` of them below 4 GiB, and the rest above. */
 const SPLIT = { from: 0xb000_0000, low: 0x8000_0000, high: 2 ** 32 }
-/** One of type virt has all of them from here on. */
+/** The address at which the contiguous RAM of a machine of type virt begins. */
 const VIRT_ADDRESS = 1024 ** 3
-/** Spreads the pages evenly without a rhythm that data could have as well. */
+/** The golden ratio spreads the sampled pages evenly, without a fixed stride that the data could share. */
 const GOLDEN = (Math.sqrt(5) - 1) / 2
 const WORD_BYTES = 8
 
-/** @returns The pages in the order of their addresses, one after the other. */
+/** Returns sampled pages of a guest's memory, concatenated in the order of their addresses. */
 export async function sampleMemory(
   qmp: Qmp,
   memoryBytes: number,

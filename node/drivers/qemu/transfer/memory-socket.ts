@@ -1,4 +1,4 @@
-/** The sockets through which QEMU writes a guest's memory at its source, and reads it at its destination. */
+/** Handles the Unix sockets through which QEMU writes a guest's memory at its source, and reads it at its destination. */
 import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
 import { createServer } from 'node:net'
@@ -8,24 +8,27 @@ import { qemuFailure } from '../../common/failures.ts'
 import { connectTo } from '../../common/sockets.ts'
 
 export type OutgoingMemory = {
-  /** Resolves when QEMU has closed its end, and every piece was taken. Rejects with the first error of `take`. */
+  /** Resolves when QEMU has closed its end and `take` has consumed every piece. Rejects with the first error of `take`. */
   readonly ended: Promise<void>
-  /** Resolves when everything that QEMU has written was taken. */
+  /** Resolves when `take` has consumed everything that QEMU has written so far. */
   drained(): Promise<void>
   close(): Promise<void>
 }
 
-/** Turns of the event loop in which a socket is read that has something to read. */
+/** The number of event loop turns within which Node reads any data that is pending on a socket. */
 const TURNS = 3
 
-/** Passes on what QEMU writes to `path`. Reads no more until `take` has resolved, and frees the piece then. */
+/**
+ * Listens at `path` and passes QEMU's migration stream to `take`. Reading pauses until `take` resolves, and the piece
+ * is then freed.
+ */
 export async function serveMemory(
   path: string,
   take: (piece: Uint8Array) => Promise<void>,
 ): Promise<OutgoingMemory> {
   const ended = Promise.withResolvers<void>()
   const server = createServer((socket) => {
-    // QEMU connects once for each migration.
+    // The server stops listening, because QEMU connects only once for each migration.
     server.close()
     socket.on('data', (piece) => {
       socket.pause()
@@ -36,7 +39,7 @@ export async function serveMemory(
       }, ended.reject)
     })
     socket.on('end', () => void taken.then(ended.resolve))
-    // QEMU says why.
+    // Socket errors are ignored, because QEMU reports why its migration has failed.
     socket.on('error', () => {})
     closing.push(() => socket.destroy())
   })
@@ -45,7 +48,8 @@ export async function serveMemory(
   let taken: Promise<void> = Promise.resolve()
   ended.promise.catch(() => {})
   await rm(path, { force: true })
-  // QEMU may run as another user. The folder keeps all others out.
+  // The socket is world-writable, because QEMU may run as another user. The folder's permissions keep all other users
+  // out.
   await once(server.listen({ path, writableAll: true }), 'listening')
   return {
     ended: ended.promise,
@@ -64,13 +68,16 @@ export async function serveMemory(
 }
 
 export type IncomingMemory = {
-  /** Resolves when QEMU takes more. Frees the piece. */
+  /** Writes a piece to QEMU and frees it. Resolves when QEMU can accept more. */
   write(piece: Uint8Array): Promise<void>
   end(): void
   close(): void
 }
 
-/** Connects to a QEMU that waits for a guest's memory at `path`. @param vm Name of the guest, for errors. */
+/**
+ * Connects to a QEMU that waits for a guest's memory at `path`.
+ * @param vm The name of the guest, for error messages.
+ */
 export async function connectMemory(path: string, vm: string): Promise<IncomingMemory> {
   const socket = await connectTo(path)
   const closed = new Promise<void>((resolve) => void socket.once('close', () => resolve()))

@@ -1,20 +1,23 @@
 /**
- * QEMU's migration of one guest, as its source sees it:
+ * Queries, configures and cancels QEMU's migration of one guest. The source sees these states:
  *
  *   setup ──▶ active ──▶ pre-switchover (the guest is paused) ──migrate-continue──▶ device ──▶ completed (`postmigrate`)
  *     └─────────┴──────────────────┴── a failure, or migrate_cancel: the guest runs on ──┘
  *
- * Only `cont` leads out of `postmigrate`. A guest that was paused ends there as well: when its migration completes, and with QEMU 7.2
- * also when it fails from `pre-switchover` on.
+ * Only `cont` leads out of `postmigrate`. A guest that was paused ends there as well: when its migration completes, and
+ * with QEMU 7.2 also when it fails from `pre-switchover` on.
  */
 import { z } from 'zod'
 import type { Qmp } from '../qmp.ts'
 import { statusOf } from '../run-state.ts'
 import { waitFor } from '../../common/waits.ts'
 
-/** QEMU first finishes a write to its socket, then takes the disks back. */
+/** The timeout for cancelling a migration. QEMU first finishes a write to its socket, then reactivates the disks. */
 const CANCEL_MS = 30_000
-/** It does so under its global lock, and answers nothing meanwhile. */
+/**
+ * The timeout for a status query during a cancellation. QEMU cancels under its global lock, and answers nothing
+ * meanwhile.
+ */
 const STATUS_MS = 10_000
 
 const RUNNING = new Set(['setup', 'active', 'pre-switchover', 'device', 'cancelling'])
@@ -49,17 +52,23 @@ export async function cancelMigration(qmp: Qmp): Promise<void> {
   )
 }
 
-/** Closes the connections of a migration, if there is one. Works while QEMU waits for one of them, and answers nothing else. */
+/**
+ * Closes the connections of any running migration. This works even while QEMU is blocked on such a connection and
+ * answers no other command.
+ */
 export const cutMigration = (qmp: Qmp): Promise<unknown> =>
   qmp.executeAtOnce('yank', { instances: [{ type: 'migration' }] }).catch(() => {})
 
-/** For a stream to a socket of this host. QEMU remembers what an earlier move has set (direct-stream.ts). */
+/**
+ * Turns off multifd and TLS for a migration over a local socket. QEMU keeps these settings from an earlier direct
+ * migration (direct-stream.ts).
+ */
 export async function usePlainStream(qmp: Qmp): Promise<void> {
   await setCapabilities(qmp, ['multifd'], false)
   await qmp.execute('migrate-set-parameters', { 'tls-creds': '' })
 }
 
-/** QEMU reports each state of a migration once. */
+/** Turns migration capabilities on or off. With the capability `events`, QEMU reports each state of a migration once. */
 export async function setCapabilities(qmp: Qmp, names: readonly string[], state = true): Promise<void> {
   const capabilities = names.map((capability) => ({ capability, state }))
   await qmp.execute('migrate-set-capabilities', { capabilities })

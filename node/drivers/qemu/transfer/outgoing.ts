@@ -3,9 +3,9 @@
  *
  *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
- * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it, or straight to the
- * destination's QEMU (direct-stream.ts). Any failure before `sendGuest` resolves leaves the guest here as it was. After that nothing in
- * this file lets it run: it may have been offered.
+ * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it, or
+ * straight to the destination's QEMU (direct-stream.ts). Any failure before `sendGuest` resolves leaves the guest here
+ * as it was. After that nothing in this file resumes the guest, because it may have been offered to the destination.
  */
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import { SHRINKING } from '../../../../migration/move/rounds.ts'
@@ -24,30 +24,36 @@ import { type OutgoingMemory, serveMemory } from './memory-socket.ts'
 import { cutMigration, type Migration, migrationOf, setCapabilities, usePlainStream } from './migration.ts'
 import { Pauses } from './pauses.ts'
 
-/** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
+/**
+ * The pause between two rounds of changed disk blocks. The blocks that a guest writes in this time are sent during its
+ * downtime.
+ */
 const ROUND_MS = 1_000
-/** After a round of changed blocks that was this short, the next one may run beside the memory. */
+/** The memory transfer may begin once a round of changed disk blocks has taken no longer than this. */
 const CAUGHT_UP_MS = 3_000
 const PROGRESS_MS = 1_000
-/** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
+/**
+ * The move fails, and a paused guest resumes here, when no byte crosses the link for this long. The destination needs
+ * only milliseconds to load the devices.
+ */
 const STILL_MS = 10_000
 
-/** For the destination to read the last words of its QEMU. The guest runs on meanwhile. */
+/** The time to wait for the destination to report why its QEMU has failed. The guest resumes here meanwhile. */
 const CAUSE_MS = 3_000
 
 type Sending = SendOrder & {
-  /** Of the guest, for errors. */
+  /** The name of the guest, for error messages. */
   readonly name: string
   readonly migrationStream: OutgoingStream
   readonly progress: (now: MemoryProgress) => void
-  /** Its reason is a GodwitError. */
+  /** The signal that cancels the transfer. Its abort reason is a GodwitError. */
   readonly stopping: AbortSignal
 }
 
 type Departed = {
-  /** Since when the move keeps the guest from running, as `performance.now` counts. Undefined for one that would not run anyway. */
+  /** The start of the downtime on the `performance.now` clock. It is undefined for a guest that was paused anyway. */
   readonly stoppedAtMs: number | undefined
-  /** The confirmation of the last frames, when they are still in flight. */
+  /** Resolves when the destination confirms the last frames. It is undefined if they are confirmed already. */
   readonly landing: Promise<void> | undefined
 }
 
@@ -64,19 +70,21 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     const sent = await transfer.run(guest)
     pauses.close()
     await ended()
-    // Not awaited: each millisecond before the offer makes the guest's pause longer.
+    // The cleanup is not awaited, because each millisecond until the guest is offered to the destination adds to the
+    // downtime.
     void transfer.close().then(free)
     return { stoppedAtMs: pauses.stoppedAtMs, ...sent }
   } catch (thrown) {
     const cause = transfer.causeAtDestination(thrown).finally(() => migrationStream.close())
-    // First: QEMU writes the last of the memory under its global lock, and answers no command until that write has failed.
+    // The connection is closed first. QEMU writes the last of the memory under its global lock, and answers no command
+    // until that write has failed.
     transfer.hangUp()
-    // If its QEMU does not answer, the guest is reported as held.
+    // If the rollback fails because QEMU does not answer, the guest is reported as held.
     await leaving.takeBack().catch(() => {})
     pauses.close()
     await transfer.close()
     if (sending.direct !== undefined) await usePlainStream(qmp).catch(() => {})
-    // QEMU has handed over the disks of such a guest.
+    // The bitmaps of a paused guest that was taken back cannot be restored yet, because its disks are still inactive.
     if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
     free()
     await ended()
@@ -84,7 +92,10 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
   }
 }
 
-/** A guest that QEMU has stopped for a fault is still there, so its move must not go on as that of one that is off. */
+/**
+ * Turns the error for a guest that a fault has paused into MOVE_REFUSED. That guest still exists, so its move must not
+ * continue as if it were off.
+ */
 function refusalOf(error: unknown, vm: string): unknown {
   const failure = failureOf(error)
   if (failure.code !== 'ILLEGAL_STATE' || failure.state !== 'paused') return error
@@ -93,8 +104,8 @@ function refusalOf(error: unknown, vm: string): unknown {
 }
 
 /**
- * Sends what the guest has written since its images, and what it writes meanwhile, for as long as these rounds get shorter. QEMU knows
- * nothing of them, so it could otherwise pause the guest in the middle of a long one.
+ * Sends rounds of changed disk blocks before the memory transfer begins, for as long as the rounds get shorter. QEMU
+ * does not know about these rounds, so it could otherwise pause the guest in the middle of a long round.
  */
 async function catchUp(changes: { round(): Promise<void> }): Promise<void> {
   for (let lastMs = Infinity; ;) {
@@ -111,19 +122,19 @@ class Transfer {
   readonly #seal: Leaving['seal']
   readonly #pauses: Pauses
   readonly #sending: Sending
-  /** Rejects with the first failure, whatever is awaited then. */
+  /** Rejects at the transfer's first failure, which interrupts whichever step is being awaited. */
   readonly #broken = Promise.withResolvers<never>()
-  /** Called at the end. */
+  /** The cleanup functions that `close` calls. */
   readonly #closing: (() => unknown)[] = []
   readonly #closed = new AbortController()
   readonly #busy: BusyGuest
   #socket: OutgoingMemory | undefined
   readonly #direct: DirectStream | undefined
-  /** Read from QEMU's socket. */
+  /** The bytes of memory that were read from QEMU's socket. */
   #readBytes = 0
   #hasCompleted = false
   #hasQemuFailed = false
-  /** With what is left, as QEMU said last. */
+  /** The bytes of memory sent plus the bytes remaining, according to QEMU's last report. */
   #totalBytes = 0
 
   constructor({ qmp, seal }: Leaving, pauses: Pauses, sending: Sending) {
@@ -152,7 +163,8 @@ class Transfer {
     stopEarlyReports()
 
     this.#expectPause()
-    // From the stop on: QEMU writes out its disks between that and `pre-switchover`.
+    // The downtime limit counts from the STOP event, because QEMU flushes its disks between that event and
+    // `pre-switchover`.
     void this.#pauses.began.then((atMs) => this.#limitPause(atMs))
     const paused = this.#next('MIGRATION', { status: 'pre-switchover' })
     const completed = this.#next('MIGRATION', { status: 'completed' })
@@ -160,7 +172,8 @@ class Transfer {
     memory?.ended.catch(this.#broken.reject)
     const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
     const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
-    // QEMU would wait for a cut link as long as TCP does. The migration stream has its own limit.
+    // A direct migration needs a stall timeout, because QEMU waits on a dead link as long as TCP does. The peers'
+    // migration stream has its own timeout.
     const direct = this.#direct
     const stopWatching =
       direct && this.#endWhenStill(`the memory of ${this.#sending.name}`, () => direct.wireBytes)
@@ -174,19 +187,21 @@ class Transfer {
       await this.#direct?.askKernel()
       this.#report()
     })
-    // QEMU's global lock also stops its NBD server, for as long as the rest of the memory takes.
+    // The last disk blocks are sent before the last memory. While QEMU sends that memory, its global lock also blocks
+    // its NBD server.
     await this.#unbroken(changes.lastRound())
-    // QEMU may take the lock before it has answered. The limits of the pause bound that wait.
+    // A timeout of this command is ignored, because QEMU may take its global lock before it answers. The downtime
+    // limits bound that wait.
     qmp.execute('migrate-continue', { state: 'pre-switchover' }).catch((error: unknown) => {
       if (failureOf(error).code !== 'TIMEOUT') this.#broken.reject(error)
     })
     await this.#unbroken(completed)
-    // Some versions of QEMU close their end only some ms later.
+    // A drained socket is enough, because some versions of QEMU close their end only some ms later.
     if (memory) await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
     this.#hasCompleted = true
     await this.#unbroken(migrationStream.memoryEnded())
     const finished = migrationStream.finish()
-    // It is awaited below, or by the caller.
+    // `finished` is awaited below or by the caller. Until then this handler prevents an unhandled rejection.
     finished.catch(() => {})
     const mayBeEarly = this.#sending.acknowledged !== undefined && memory !== undefined
     const isEarly = mayBeEarly && (await this.#unbroken(migrationStream.landsSoon()))
@@ -199,7 +214,7 @@ class Transfer {
     return { landing: isEarly ? this.#landing(finished) : undefined }
   }
 
-  /** @returns The arguments of `migrate`. */
+  /** Opens the channel for the guest's memory, and returns the arguments for `migrate`. */
   async #openChannel(guest: Guest): Promise<Record<string, unknown>> {
     const { migrationStream, name } = this.#sending
     if (this.#direct !== undefined) {
@@ -230,7 +245,10 @@ class Transfer {
     return landing
   }
 
-  /** In its own stream QEMU sees only a closed socket. The destination's peer knows why. */
+  /**
+   * Returns the destination's explanation of a failed direct migration, or else `thrown`. The source's QEMU sees only a
+   * closed socket.
+   */
   async causeAtDestination(thrown: unknown): Promise<unknown> {
     if (this.#direct === undefined || !this.#hasQemuFailed) return thrown
     const told = this.#sending.migrationStream.failure().catch((error: unknown) => error)
@@ -243,7 +261,7 @@ class Transfer {
 
   async close(): Promise<void> {
     this.#closed.abort()
-    // The next attempt deletes what is left in QEMU.
+    // Cleanup failures are ignored, because the next attempt deletes whatever is left in QEMU.
     await Promise.allSettled(this.#closing.map(async (close) => close()))
   }
 
@@ -270,7 +288,10 @@ class Transfer {
       .catch(this.#broken.reject)
   }
 
-  /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
+  /**
+   * Fails the transfer if the downtime exceeds the operator's limit, or if no data moves. That is safe because the
+   * guest has not been offered to the destination yet.
+   */
   #limitPause(pausedAt: number): void {
     const { name, pauseMsMax } = this.#sending
     const what = `the pause of ${name}`
@@ -280,7 +301,7 @@ class Transfer {
     this.#closing.push(() => clearTimeout(timer))
   }
 
-  /** @returns Ends the watch. */
+  /** Fails the transfer when `bytes` has not changed for STILL_MS. Returns the function that ends the watch. */
   #endWhenStill(what: string, bytes: () => number): () => void {
     let [sentBytes, movedAt] = [bytes(), performance.now()]
     const look = setInterval(() => {
@@ -304,12 +325,15 @@ class Transfer {
     this.#broken.reject(qemuFailure(this.#sending.name, why))
   }
 
-  /** After `close` it never resolves. */
+  /** Resolves at the next matching QMP event. After `close` it never resolves. */
   #next(event: string, values: object): Promise<void> {
     return nextEvent(this.#qmp, event, values, this.#closed.signal)
   }
 
-  /** QEMU goes over the memory once, and then again and again over what has changed, until that is little enough for a pause. */
+  /**
+   * Warns the migration stream of the coming pause from QEMU's second memory pass on. After the first pass QEMU resends
+   * only changes, until they are few enough for a pause.
+   */
   #expectPause(): void {
     const expect = this.#qmp.onEvent(({ name, data }) => {
       if (name === 'MIGRATION_PASS' && Number(data['pass']) > 1) this.#sending.migrationStream.expectPause()
@@ -317,7 +341,10 @@ class Transfer {
     this.#closing.push(expect)
   }
 
-  /** Calls `work` again and again, with pauses. A failure ends the transfer. @returns Ends that. */
+  /**
+   * Calls `work` repeatedly with `pauseMs` in between, and fails the transfer if it throws. Returns the function that
+   * stops the repetition.
+   */
   #repeat(pauseMs: number, work: () => Promise<void>): () => void {
     const stopping = new AbortController()
     const signal = AbortSignal.any([stopping.signal, this.#closed.signal])

@@ -1,7 +1,7 @@
 /**
- * Measures the pause that a move causes, and no other: not that of an operator, and not that of a disk that fails.
+ * Measures the downtime that a move causes. Pauses caused by an operator or by a disk error do not count.
  *
- * Times are QEMU's own. It may hold its global lock for a whole pause, and then answers no command.
+ * The times come from QEMU's events, because QEMU may hold its global lock for a whole pause and answer no command.
  */
 import type { Qmp, QmpEvent } from '../qmp.ts'
 
@@ -10,15 +10,15 @@ export class Pauses {
   readonly #isKeptPaused: () => boolean
   readonly #ended: (ms: number) => void
   readonly #stopped: ((isStopped: boolean) => void) | undefined
-  /** QEMU stops the guest for a write that has failed. */
+  /** Whether QEMU has paused the guest because a write failed. */
   #hasDiskError = false
   #stoppedAtMs: number | undefined
   readonly #began = Promise.withResolvers<number>()
 
   /**
-   * @param isKeptPaused Whether the guest would not run without the move either.
-   * @param ended Called with the length of each pause after which the guest runs on.
-   * @param stopped Called at the start and the end of each.
+   * @param isKeptPaused Returns whether the guest would be paused even without the move.
+   * @param ended Is called with the length of each pause after which the guest resumes on this host.
+   * @param stopped Is called at the start and the end of each pause.
    */
   constructor(
     qmp: Pick<Qmp, 'onEvent'>,
@@ -32,7 +32,7 @@ export class Pauses {
     this.close = qmp.onEvent((event) => this.#note(event))
   }
 
-  /** Since when the move keeps the guest from running, as `performance.now` counts. */
+  /** The start of the current downtime, on the `performance.now` clock. */
   get stoppedAtMs(): number | undefined {
     return this.#stoppedAtMs
   }

@@ -1,18 +1,21 @@
 /**
- * What has changed between two states of the page, so that a page on a slow link is sent little: of a list only its changed items, by
- * their ids. applyChanges(a, changesBetween(a, b)) equals b.
+ * Computes and applies the difference between two states of the page, so that little is sent over a slow link. For a
+ * list, only the changed items are sent, identified by their ids. applyChanges(a, changesBetween(a, b)) equals b.
  */
 
 export type State = Readonly<Record<string, unknown>>
 type Item = { readonly id: string }
 export type Changes = {
-  /** Parts that are replaced. */
+  /** The fields of the state that are replaced entirely. */
   readonly whole: State
-  /** Parts of which items change; `order`: all ids, if there are others now, or in another order. */
+  /**
+   * The changed items of each list. `order` lists all ids, and is present only if items were added, removed or
+   * reordered.
+   */
   readonly items: Readonly<
     Record<string, { readonly set: readonly Item[]; readonly order?: readonly string[] }>
   >
-  /** Parts that are gone. */
+  /** The names of the fields that were removed from the state. */
   readonly gone: readonly string[]
 }
 

@@ -1,26 +1,29 @@
 /**
- * The page in a browser. The peer sends the whole state once, and then what changes. Only what differs is drawn, so the focus, selected
- * text and the scroll position stay.
+ * Runs the status page in the browser. The peer sends the whole state once, and then only changes. Only the changed
+ * elements are redrawn, which preserves the focus, the selection and the scroll position.
  */
 import { applyChanges, type Changes, type State } from './changes.ts'
 import { FIRST_LOOK, type Look, type PageData } from './data.ts'
 import { draw } from './parts.ts'
 import { SILENT_MS } from './verdict.ts'
 
-/** After the server has refused, as while it starts. A lost connection is made again by the browser itself. */
+/**
+ * The retry delay after the server has refused the stream, as it does while it starts. The browser itself reconnects a
+ * lost connection.
+ */
 const RETRY_MS = 5_000
 
-/** A proxy may serve the page under any path, also without a slash at its end. */
+/** The page's base URL. A proxy may serve the page under any path, with or without a trailing slash. */
 export const ROOT = `${location.origin}${location.pathname}${location.pathname.endsWith('/') ? '' : '/'}`
 
 let look: Look = FIRST_LOOK
 let state: State = {}
 let heardMs = performance.now()
 const drawn = new Map<string, string>()
-/** Each gets the data after it was drawn. */
+/** The callbacks that receive the page's data after each redraw. */
 export const watchers: ((data: PageData) => void)[] = []
 
-/** All data of the page comes through this request, with the credentials that the browser has for the page. */
+/** Opens the event stream that delivers all of the page's data, using the browser's credentials for the page. */
 function listen(): void {
   const source = new EventSource(`${ROOT}live`, { withCredentials: true })
   const take = (next: State): void => {
@@ -64,7 +67,10 @@ export function fill(element: Element, markup: string): void {
 const keyOf = (node: Node | null): string | null =>
   node instanceof Element ? node.getAttribute('data-key') : null
 
-/** Makes `parent` hold what `next` holds. Elements with a key are found again wherever they stand. */
+/**
+ * Patches the children of `parent` to match the children of `next`. Elements with a `data-key` are reused even if they
+ * have moved.
+ */
 function update(parent: Element, next: ParentNode): void {
   const keyed = new Map(Array.from(parent.children, (child) => [keyOf(child), child]))
   const wanted = Array.from(next.childNodes)
@@ -107,7 +113,7 @@ function copy(button: Element): void {
   const code = button.previousElementSibling
   if (code === null) return
   getSelection()?.selectAllChildren(code)
-  // Without https or loopback there is no clipboard: the text is selected at least.
+  // The clipboard API exists only with HTTPS or on loopback. Without it the text is just selected.
   const clipboard = navigator.clipboard as Clipboard | undefined
   const copied = clipboard?.writeText(code.textContent ?? '') ?? Promise.reject(new Error('none'))
   const say = (text: string): void => {

@@ -1,4 +1,4 @@
-/** What the page shows: the answers of the peer without what the page does not need. Every list has an id for each of its items. */
+/** Defines the data of the status page, which is a subset of the peer's answers. Every list item has an id. */
 import type { ProblemView } from '../../../rpc/views.ts'
 import type {
   eventOf,
@@ -21,7 +21,7 @@ export type Host = ReturnType<typeof hostOf>
 export type Vm = ReturnType<typeof vmOf>
 export type Job = ReturnType<typeof jobOf>
 export type Happened = ReturnType<typeof eventOf>
-/** Percent over time, the newest last; null where nothing was heard. */
+/** A time series of percentages, newest last. A missing sample is null. */
 type Line = readonly (number | null)[]
 export type History = Readonly<
   Record<string, { readonly cpu?: Line | undefined; readonly memory?: Line | undefined }>
@@ -36,40 +36,43 @@ export type PageData = {
   readonly survival?: readonly string[]
   readonly sites: readonly Site[]
   readonly links: readonly Link[]
-  /** Of this host. */
+  /** The tunnels of this host. */
   readonly tunnels?: readonly Tunnel[]
   readonly fleets?: readonly Fleet[]
   readonly fleetSites?: readonly FleetSite[]
   readonly hosts: readonly Host[]
   readonly vms: readonly Vm[]
-  /** Those that run. */
+  /** The running jobs. */
   readonly jobs: readonly Job[]
-  /** The newest first. */
+  /** The latest events, newest first. */
   readonly events: readonly Happened[]
-  /** The newest event that needed a look. */
+  /** The latest warning or error event. */
   readonly lastTrouble?: Happened
-  /** By VM. */
+  /** The CPU and memory history of each VM. */
   readonly history?: History
 }
 
-/** What the person at the page has chosen. */
+/** The view state of the page, such as the user's search, filter and sort order. */
 export type Look = {
   readonly find: string
   readonly only: string
   readonly sort: string
-  /** For a reader without JavaScript: all rows are there, and a script hides those of class `more` before it draws. */
+  /**
+   * Whether the page is rendered for a browser without JavaScript. All rows are then included, and a script hides the
+   * rows of class `more` before it draws.
+   */
   readonly isStill: boolean
-  /** Sites whose VMs are shown; null: all, as long as there are few. */
+  /** The sites whose VMs are shown. Null means all sites, as long as there are few. */
   readonly open: ReadonlySet<string> | null
-  /** Tables that are shown to their end. */
+  /** The tables that are expanded to show all their rows. */
   readonly whole: ReadonlySet<string>
-  /** The site that is pointed at on the map. */
+  /** The site under the pointer on the map. */
   readonly pointed: string
-  /** Of the map. */
+  /** The width of the map in pixels. */
   readonly width: number
-  /** For how long no answer has come. */
+  /** The time since the last update from the peer. */
   readonly silentMs: number
-  /** The page of `godwit ui`, where VMs and fleets have buttons. */
+  /** Whether this is the page of `godwit ui`, where VMs and fleets have buttons. */
   readonly hasActions?: boolean
 }
 

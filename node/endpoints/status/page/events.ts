@@ -1,9 +1,9 @@
-/** What happened last, and why. */
+/** Renders the table of the latest events with their causes. */
 import type { Happened, PageData } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { when } from './phrases.ts'
 
-/** Tells the peer that saw something from the one on which it happened. */
+/** Renders the peer of an event, and says whether the event happened on that peer or was only seen by it. */
 export const reportedBy = ({ isSeen, peer, site }: Happened): Markup =>
   html`${isSeen ? 'as seen by' : 'on'} ${name(`${site}/${peer}`)}`
 

@@ -1,10 +1,13 @@
-/** Each fleet with the revision of every site. Sites that are alike share a row; those that need a look come first. */
+/**
+ * Renders each fleet with the revision of every site. Sites with the same state and revision share a row, and rows with
+ * problems come first.
+ */
 import type { Fleet, FleetSite, Look, PageData } from './data.ts'
 import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'
 import { bar } from './signs.ts'
 
-/** Of one row, until all are asked for. */
+/** The most sites that one row lists until the user expands the table. */
 const SITES = 40
 
 const toneOf = (state: string): string =>

@@ -1,4 +1,4 @@
-/** The table of hosts: first those whose disk fills up, then those that do not answer. */
+/** Renders the table of hosts. Hosts whose disk is filling up come first, followed by unreachable hosts. */
 import type { Host, Look, PageData } from './data.ts'
 import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'
@@ -7,12 +7,12 @@ import { bar, plot } from './signs.ts'
 
 const ROWS = 14
 
-/** 0..1; undefined while the size of the disk is not known. */
+/** Returns the used share of a host's disk from 0 to 1, or undefined if the disk's size is unknown. */
 const used = ({ diskBytes, diskFreeBytes }: Host): number | undefined =>
   diskBytes !== null && diskBytes > 0 && diskFreeBytes !== null ? 1 - diskFreeBytes / diskBytes : undefined
 const fullMs = ({ diskFullAt }: Host): number => (diskFullAt === null ? Infinity : Date.parse(diskFullAt))
 
-/** Infinity - Infinity is NaN. */
+/** Compares two numbers for sorting. Equality is tested first, because Infinity - Infinity is NaN. */
 const compare = (a: number, b: number): number => (a === b ? 0 : a - b)
 
 export function hosts(data: PageData, { isStill, whole }: Look): Markup {

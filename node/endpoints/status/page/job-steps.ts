@@ -1,4 +1,4 @@
-/** How far a job is, in the same words on the page and on the command line. */
+/** Describes a job's progress, in the same words on the status page and on the command line. */
 import type { JobView } from '../../../rpc/views.ts'
 
 type Counts = Pick<JobView, 'doneBytes' | 'totalBytes'>
@@ -41,14 +41,14 @@ export const STAGES: readonly (readonly [title: string, phases: Readonly<Record<
   ['Start there', { taken: 'starting there', checking: 'checking the guest' }],
 ]
 
-/** Phases of a move that does not go ahead. */
+/** The descriptions of the phases in which a move is stalled or being rolled back. */
 const SETBACKS: Readonly<Record<string, string>> = {
   cancelling: 'cancelling',
   uncertain: 'waiting to hear whether the destination has it',
   returning: 'moving back',
 }
 
-/** The transfers of a move. */
+/** The descriptions of a move's transfer steps. */
 const STEPS: Readonly<Record<string, string>> = {
   base: 'sending its image',
   disks: 'sending disks',
@@ -58,30 +58,33 @@ const STEPS: Readonly<Record<string, string>> = {
   writing: 'writing its disks there',
 }
 
-/** From 0; -1 for a phase of no stage. */
+/** Returns the index in STAGES of a job's phase, or -1 if the phase belongs to no stage. */
 export const stageOf = ({ phase }: Pick<JobView, 'phase'>): number =>
   STAGES.findIndex(([, phases]) => Object.hasOwn(phases, phase))
 
-/** `sending memory (round 2)` */
+/** Describes what a move is currently doing, such as `sending memory (round 2)`. */
 export function moveActivity(job: Pick<JobView, 'phase' | 'step'>): string {
   const { phase, step } = job
   if (step) return stepName({ ...step, name: STEPS[step.name] ?? step.name })
   return STAGES[stageOf(job)]?.[1][phase] ?? SETBACKS[phase] ?? phase
 }
 
-/** Of the present step. The bytes of a whole move say nothing of its time: zeros and known data are done at once. */
+/**
+ * Returns the byte counts to display, which are those of the current step. The bytes of a whole move say nothing about
+ * its duration, because zeros and known data take no time.
+ */
 export const shownOf = (job: Progress): Counts =>
   job.step ??
   (job.kind === 'move' && job.step === null && job.phase !== 'done' ? { doneBytes: 0, totalBytes: 0 } : job)
 
-/** Rounded down, and 100 only when the job is done. */
+/** Returns a job's progress in percent, rounded down. It is 100 only when the job is done. */
 export function percentDone(job: Progress): number {
   const { doneBytes, totalBytes } = shownOf(job)
   const percent = totalBytes === 0 ? 0 : Math.floor((100 * doneBytes) / totalBytes)
   return job.phase === 'done' ? 100 : Math.min(99, percent)
 }
 
-/** `memory`, `changes (round 3, disk 1)` */
+/** Returns the display name of a step, such as `memory` or `changes (round 3, disk 1)`. */
 export function stepName({ disk, name, round = 1 }: NonNullable<JobView['step']>): string {
   const which = [round > 1 && `round ${round}`, disk !== undefined && `disk ${disk}`].filter(Boolean)
   return which.length === 0 ? name : `${name} (${which.join(', ')})`

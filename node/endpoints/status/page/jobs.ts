@@ -1,13 +1,13 @@
-/** What is being done: moves with their steps, and other long jobs. */
+/** Renders the running jobs: moves with their steps, and other long jobs. */
 import type { Job, PageData, Vm } from './data.ts'
 import { moveActivity, percentDone, shownOf, stageOf, STAGES, stepName } from './job-steps.ts'
 import { html, type Markup, name, shellWords } from './markup.ts'
 import { clock, part, rate, short, span } from './phrases.ts'
 
-/** In bytes a second. */
+/** The rate, in bytes per second, below which neither a speed nor a remaining time is shown. */
 const RATE_MIN = 1_000
 
-/** Moves of other sites, of which only the mesh's log tells. */
+/** Returns the VMs that other sites are moving. This peer knows of these moves only from the mesh's log. */
 export const movesElsewhere = ({ jobs: all, vms }: PageData): Vm[] =>
   vms.filter(({ job }) => job !== '' && !all.some(({ id }) => id === job))
 
@@ -45,7 +45,10 @@ export function jobs(data: PageData): Markup {
     }`
 }
 
-/** A job that hardly proceeds, as at its start, would seem to last for weeks. */
+/**
+ * Returns a job's estimated remaining time. A job that barely progresses, as at its start, gets no estimate, because it
+ * would seem to last for weeks.
+ */
 export const leftMs = ({ bytesPerSecond, etaSeconds }: Job): number | undefined =>
   etaSeconds === null || bytesPerSecond < RATE_MIN ? undefined : etaSeconds * 1_000
 const left = (job: Job): string => {
@@ -64,7 +67,7 @@ function amount(job: Job): string {
   return `${what ? `${what} ` : ''}${part(doneBytes, totalBytes)}${speed}.`
 }
 
-/** Each stage of a move has an equal part of the bar. */
+/** Returns how much of a job's progress bar is filled. Each stage of a move has an equal part of the bar. */
 const percentOfBar = (job: Job): number =>
   job.kind === 'move'
     ? Math.floor((100 * Math.max(0, stageOf(job)) + percentDone(job)) / STAGES.length)
@@ -76,7 +79,10 @@ const track = (job: Job): Markup =>
     <path class="${job.waitsFor ? 'waits' : 'done'}" d="M0 6H${percentOfBar(job)}" stroke-width="8" />
   </svg>`
 
-/** Empty while it is not known. An older peer reports no range. */
+/**
+ * Formats a move's expected downtime, or returns an empty string if it is unknown. An older peer reports a single value
+ * instead of a range.
+ */
 export const downtime = ({ expectedStandstillMs: ms, standstillRangeMs: range }: Job): string =>
   range ? `${short(range.low)} to ${short(range.high)}` : typeof ms === 'number' ? `about ${short(ms)}` : ''
 

@@ -1,21 +1,21 @@
-/** How busy links are, and the table of all of them. */
+/** Classifies the links between sites by their load, and renders the table of links. */
 import type { Link, Look, PageData, Site } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { measured, rate, span } from './phrases.ts'
 import { bar } from './signs.ts'
 
-/** A link that carries less is shown as idle, whatever its limit. */
+/** A link that carries fewer bits per second than this is shown as idle, whatever its limit. */
 const QUIET_BITS = 100_000
-/** From here on TCP is much slower over a long path. */
+/** The packet loss at which a link counts as lossy. With this much loss TCP is much slower over a long path. */
 const LOSSY = 0.02
 const ROWS = 5
-/** From so many sites on, the map shows the links of this site, and only busy ones of others. */
+/** With at least this many sites, the map shows only this site's links and the busy links of other sites. */
 const CROWD = 10
 
 export const isCrowded = (sites: readonly Site[]): boolean => sites.length >= CROWD
 
 const rateOf = ({ aToB, bToA }: Link): number => Math.max(aToB, bToA)
-/** 0..1 */
+/** Returns the share of a link's limit that is in use, from 0 to 1. */
 export const busy = (link: Link): number =>
   link.limit === null || rateOf(link) < QUIET_BITS ? 0 : Math.min(1, rateOf(link) / link.limit)
 
@@ -26,7 +26,7 @@ export function kindOf(link: Link): LinkKind {
   return busy(link) >= 0.7 ? 'busy' : busy(link) >= 0.1 ? 'used' : 'idle'
 }
 
-/** 41 of 50 Mbit/s */
+/** Formats a link's load, such as `41 of 50 Mbit/s`. */
 export const load = (link: Link): string =>
   link.limit === null || rateOf(link) < QUIET_BITS
     ? 'idle'
@@ -34,7 +34,7 @@ export const load = (link: Link): string =>
 
 const lostPart = (loss: number): string =>
   measured(loss === 0 || loss >= 0.01 ? Math.round(100 * loss) : (100 * loss).toFixed(1), '%')
-/** 3 % lost */
+/** Formats a link's packet loss, such as `3 % lost`. */
 export const lost = ({ loss }: Link): string => `${lostPart(loss ?? 0)} lost`
 
 export function linkTable({ asOf, links, site }: PageData, { isStill, whole }: Look): Markup | '' {
@@ -76,13 +76,13 @@ export function linkTable({ asOf, links, site }: PageData, { isStill, whole }: L
     ${more('links', shown.length, order.length, 'links')}`
 }
 
-/** With forty sites most links begin here. */
+/** Renders the two ends of a link. This site is written as "here", because with forty sites most links begin at it. */
 function ends({ a, b }: Link, site: string): Markup {
   const there = a === site ? b : b === site ? a : undefined
   return there === undefined ? html`${name(a)} – ${name(b)}` : html`${name(there)} – here`
 }
 
-/** Shows a table to its end. */
+/** Renders the button that expands a table to all its rows. */
 export const more = (table: string, shown: number, all: number, what: string): Markup | '' =>
   shown === all
     ? ''

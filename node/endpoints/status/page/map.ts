@@ -1,6 +1,6 @@
 /**
- * The map of the mesh. Sites stand in two columns in the order of the alphabet: each is found by its name, and no label covers another,
- * with three as with forty. From ten on this site stands in the middle.
+ * Draws the map of the mesh. Sites are arranged alphabetically in two columns, so each site is easy to find and no
+ * labels overlap, whether there are three sites or forty. With ten or more sites, this peer's site is in the middle.
  */
 import type { Job, Link, Look, PageData, Site } from './data.ts'
 import { busy, isCrowded, kindOf, linkTable, type LinkKind, load, lost, more } from './links.ts'
@@ -16,15 +16,15 @@ type Plan = {
   readonly width: number
   readonly height: number
   readonly crowd: boolean
-  /** Of a telephone. */
+  /** Whether the map is as narrow as on a phone. */
   readonly tight: boolean
   readonly places: ReadonlyMap<string, Place>
 }
 
-/** Links of other sites that are drawn among many. */
+/** The kinds of links between other sites that are drawn even on a crowded map. */
 const TOLD: ReadonlySet<LinkKind> = new Set(['lossy', 'busy', 'used'])
 
-/** More would not fit a screen. They are drawn when they are asked for. */
+/** The most sites that fit on a screen. Further sites are drawn only when the user expands the map. */
 const SITES_MAX = 49
 
 export function mesh(data: PageData, look: Look): Markup {
@@ -67,7 +67,10 @@ export function mesh(data: PageData, look: Look): Markup {
     }${linkTable(data, look)}${tunnelTable(data, look)}`
 }
 
-/** This site, those that are cut off and those with a link that is told come first. They keep their order. */
+/**
+ * Selects up to SITES_MAX sites, in their original order. It prefers this site, then sites that are cut off, then sites
+ * with a used or lossy link.
+ */
 function mostTelling({ links, sites }: PageData): readonly Site[] {
   const busiest = new Set(links.filter((link) => TOLD.has(kindOf(link))).flatMap(({ a, b }) => [a, b]))
   const weight = ({ name, outOfSightSince, self }: Site): number =>
@@ -100,7 +103,7 @@ function planOf(data: PageData, width: number): Plan {
   return { data, nowMs: Date.parse(data.asOf), width, height, crowd, tight, places }
 }
 
-/** A link of a site that is cut off ends in nothing, as it does. */
+/** Draws a link. The link of a site that is cut off is drawn as a short, torn stub. */
 function drawLine({ a, b, kind, link }: Line, gone: ReadonlySet<string>, pointed: string): Markup {
   const [from, to] = gone.has(link.b) ? [b, a] : [a, b]
   const isTorn = kind === 'down' && (gone.has(link.a) || gone.has(link.b))
@@ -115,7 +118,7 @@ function drawLine({ a, b, kind, link }: Line, gone: ReadonlySet<string>, pointed
   />`
 }
 
-/** What a link carries; arrows where a VM moves. */
+/** Draws a link's label with its load, and arrows if a VM is moving over the link. */
 function drawLoad({ a, b, kind, link }: Line, gone: ReadonlySet<string>, plan: Plan): Markup | '' {
   const { crowd, data, nowMs, tight, width } = plan
   if (gone.has(link.a) || gone.has(link.b) || (tight && crowd)) return ''
@@ -128,9 +131,10 @@ function drawLoad({ a, b, kind, link }: Line, gone: ReadonlySet<string>, plan: P
   const text =
     kind === 'down' ? down : kind === 'lossy' ? lost(link) : crowd ? percent(busy(link)) : load(link)
   const isFlat = Math.abs(a.x - b.x) > 2 * Math.abs(a.y - b.y)
-  // Above a line that is not quite flat, its text must not touch the higher end: half a text is about 60 wide.
+  // The label above a slightly sloped line is raised so that it clears the higher end. Half a label is about 60 pixels
+  // wide.
   const rise = Math.abs(((b.y - a.y) / Math.max(1, Math.abs(b.x - a.x))) * 60)
-  // Beside a steep line, on the side of the middle, where no site has its name.
+  // The label of a steep line goes on the side towards the map's centre, where there are no site names.
   const inwards = (a.x + b.x) / 2 > width / 2 ? -1 : 1
   const turn =
     (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI +

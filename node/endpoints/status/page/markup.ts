@@ -1,4 +1,7 @@
-/** Builds markup. Whatever is put into html`…` is text and is escaped, except what html`…` itself has made: there is no other way in. */
+/**
+ * Builds HTML safely. Every value in an html`…` template is escaped as text, unless it is itself the result of html`…`.
+ * There is no other way to insert markup.
+ */
 
 export class Markup {
   readonly text: string
@@ -9,9 +12,9 @@ export class Markup {
 
 export type Hole = Markup | string | number | boolean | null | undefined | readonly Hole[]
 
-/** Characters that are not seen, or that turn the direction of writing: with them a name looks like another one. */
+/** Matches invisible characters and bidirectional controls, which could make one name look like another. */
 const UNSEEN = /[\p{Cc}\p{Bidi_Control}\u00ad\u200b\u2028\u2029\u2060-\u2064\ufeff\ufff9-\ufffb]/gu
-/** As of a terminal: `ESC[31m`. */
+/** Matches terminal escape sequences such as `ESC[31m`. */
 const ESCAPES = /\p{Cc}\[[\d;]*[a-z]/giu
 const SPECIAL = /[&<>"'`]/g
 
@@ -28,7 +31,10 @@ export function put(hole: Hole): string {
   return typeof hole === 'string' || typeof hole === 'number' ? escapeText(String(hole)) : ''
 }
 
-/** Without the indentation of the source, which would double the size of the page. */
+/**
+ * A cache of each template's strings with whitespace collapsed. The source's indentation would double the size of the
+ * page.
+ */
 const parts = new WeakMap<readonly string[], readonly string[]>()
 
 export function html(written: readonly string[], ...holes: readonly Hole[]): Markup {
@@ -37,10 +43,10 @@ export function html(written: readonly string[], ...holes: readonly Hole[]): Mar
   return new Markup(known.reduce((text, part, at) => text + put(holes[at - 1]) + part))
 }
 
-/** A name, kept apart from the direction of the text around it. */
+/** Renders a name, isolated from the writing direction of the surrounding text. */
 export const name = (text: string): Markup => html`<bdi>${text}</bdi>`
 
-/** Words of a command as a shell takes them: what is pasted is what is meant, whatever a VM is called. */
+/** Quotes the words of a command for a shell, so that the command is safe to paste whatever a VM is called. */
 export const shellWords = (words: readonly string[]): string =>
   words
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`))

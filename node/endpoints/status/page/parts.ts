@@ -1,4 +1,7 @@
-/** The parts of the page, by the id of their element. The server fills them before it sends the page, a browser again and again. */
+/**
+ * Lists the parts of the status page by the id of their element. The server renders them before it sends the page, and
+ * the browser renders them again at each update.
+ */
 import type { Look, PageData } from './data.ts'
 import { events } from './events.ts'
 import { fleets } from './fleets.ts'

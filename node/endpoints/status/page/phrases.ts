@@ -1,4 +1,4 @@
-/** Times, sizes and rates as people read them. A number and its unit stay on one line. */
+/** Formats times, sizes and rates for the status page. A non-breaking space keeps a number and its unit on one line. */
 
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE
@@ -15,7 +15,7 @@ export function span(ms: number): string {
   return measured(Math.round(ms / DAY), 'days')
 }
 
-/** 0.2 s, 9 s */
+/** Formats a short duration, such as `0.2 s` or `9 s`. */
 export const short = (ms: number): string =>
   ms < 1_000 ? measured((Math.max(100, ms) / 1_000).toFixed(1), 's') : span(ms)
 
@@ -29,7 +29,7 @@ export const clock = (date: string | number, seconds = false): string =>
 export const day = (date: string | number): string =>
   new Date(date).toLocaleDateString('en-GB', { weekday: 'short', day: 'numeric', month: 'short' })
 
-/** 04:38 today, Thu 04:38 within the week, 17 Dec before that. */
+/** Formats a time as `04:38` for today, `Thu 04:38` within the week, and `17 Dec` otherwise. */
 export function when(date: string, nowMs: number): string {
   const agoMs = Math.abs(nowMs - Date.parse(date))
   if (agoMs < 20 * HOUR) return clock(date)
@@ -48,14 +48,14 @@ export function size(bytes: number): string {
   )
 }
 
-/** 12.6 of 13.9 GiB: one unit for both. */
+/** Formats a part of a total with one unit for both, such as `12.6 of 13.9 GiB`. */
 export function part(done: number, all: number): string {
   const total = size(all)
   const count = done / 1_024 ** UNITS.indexOf(total.split('\u00a0')[1] ?? 'B')
   return `${count < 100 ? count.toFixed(1).replace(/\.0$/, '') : Math.round(count)} of ${total}`
 }
 
-/** In bit/s. */
+/** Formats a rate that is given in bits per second. */
 export const rate = (bits: number): string =>
   bits < 1e6
     ? measured(Math.round(bits / 1e3), 'kbit/s')

@@ -1,4 +1,4 @@
-/** Small pictures: signs, bars and lines. They are for the eye; the words beside them say the same. */
+/** Draws icons, bars and sparklines. They are decorative, because the text beside them says the same. */
 import { html, type Markup } from './markup.ts'
 
 const SIGNS = {
@@ -11,7 +11,7 @@ const SIGNS = {
 export const sign = (kind: keyof typeof SIGNS, tone = ''): Markup =>
   html`<svg class="sign ${tone}" viewBox="0 0 16 16" aria-hidden="true"><path d="${SIGNS[kind]}" /></svg>`
 
-/** `share`: 0..1; from `warn` and `bad` on it has their colour. */
+/** Draws a bar for a `share` from 0 to 1. The bar changes its colour at the thresholds `warn` and `bad`. */
 export function bar(share: number, warn = 2, bad = 2): Markup {
   const width = Math.round(Math.min(1, Math.max(0, share)) * 100)
   return html`<svg
@@ -25,7 +25,7 @@ export function bar(share: number, warn = 2, bad = 2): Markup {
   </svg>`
 }
 
-/** Values of 0..100 over time, the newest last; null where nothing was heard. */
+/** Draws a sparkline of percentages, newest last. A missing sample is null. */
 export function plot(values: readonly (number | null)[]): Markup | '' {
   const y = (value: number): string => (19 - 0.18 * value).toFixed(0)
   const known = values.flatMap((value, at) => (value === null ? [] : [{ at, y: y(value) }]))

@@ -1,4 +1,4 @@
-/** The table of this host's tunnels: first those that are down, then the busiest. */
+/** Renders the table of this host's tunnels. Tunnels that are down come first, followed by the busiest. */
 import type { Look, PageData, Tunnel } from './data.ts'
 import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'

@@ -1,4 +1,4 @@
-/** The top of the page: whose view it is, what is wrong, and the figures of the mesh. */
+/** Renders the top of the status page: the peer that serves it, the current problems, and the key figures of the mesh. */
 import type { ProblemView } from '../../../rpc/views.ts'
 import type { Job, Look, PageData } from './data.ts'
 import { html, type Markup, name, shellWords } from './markup.ts'
@@ -9,7 +9,10 @@ import { clock, many, percent, span, when } from './phrases.ts'
 import { sign } from './signs.ts'
 import { reportedBy } from './events.ts'
 
-/** The peer sends something every few seconds. */
+/**
+ * The time without updates after which the page reports that the peer is silent. The peer normally sends an update
+ * every few seconds.
+ */
 export const SILENT_MS = 10_000
 
 export const masthead = ({ asOf, peer, site }: PageData): Markup =>
@@ -26,7 +29,7 @@ export function verdict(data: PageData, { hasActions = false, silentMs }: Look):
     </div>`
   }
   const nowMs = Date.parse(data.asOf) + silentMs
-  // Two bands: what needs somebody now, and what only needs to be known.
+  // Problems are shown in two bands: those that need action now, and those that only need watching.
   const band = (level: ProblemView['level'], title: string): Markup | '' => {
     const own = problems.filter((each) => each.level === level)
     return own.length === 0
@@ -63,7 +66,10 @@ function item(problem: ProblemView, isFirst: boolean, nowMs: number): Markup {
   </li>`
 }
 
-/** A page that gets no updates must not say that all is well. */
+/**
+ * Returns the problem that is shown while the peer sends no updates, so that a stale page does not say that all is
+ * well.
+ */
 const silence = ({ asOf, peer }: PageData, isOfUi: boolean): ProblemView => ({
   level: 'act',
   kind: 'silent-peer',

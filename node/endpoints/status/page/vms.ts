@@ -1,4 +1,7 @@
-/** The table of VMs, by site or sorted by another column. Above FEW VMs, sites are closed, and show only VMs that need a look. */
+/**
+ * Renders the table of VMs, grouped by site or sorted by another column. With more than FEW VMs the sites are
+ * collapsed, and show only the VMs that need attention.
+ */
 import type { Look, PageData, Site, Vm } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { many, size, span } from './phrases.ts'
@@ -8,7 +11,7 @@ const FEW = 60
 
 const isIll = ({ health }: Vm): boolean => health === 'unhealthy' || health === 'given-up'
 
-/** It needs an operator's attention, or a job changes it. */
+/** Returns whether a VM needs an operator's attention, or is being changed by a job. */
 const isOdd = (vm: Vm): boolean =>
   vm.state !== vm.wanted ||
   vm.job !== '' ||
@@ -185,7 +188,7 @@ function row(data: PageData, look: Look, vm: Vm, isMore = false): Markup {
     const last = newest(data, vm, of)
     return vm.state !== 'running' || last < 0 ? '' : html`${plot(history?.[vm.id]?.[of] ?? [])}${last}&nbsp;%`
   }
-  // Of a VM that runs, the reason is that of its last start.
+  // No reason is shown for a VM in its wanted state, because `why` then only explains its last start.
   const why = vm.state === vm.wanted ? '' : vm.why
   return html`<tr data-key="${vm.id}" class="${isMore && 'more'}">
       <th scope="row">
