@@ -9,715 +9,899 @@ export * from './image-limits.ts'
 
 // Frames ---------------------------------------------------------------------------------------------------------
 
-/** Under a second on a 10 Mbit/s uplink, with room for three chunks that do not compress. */
+/** The largest frame. It takes under a second on a 10 Mbit/s uplink, and holds three chunks that do not compress. */
 export const FRAME_BYTES_MAX = 1024 * 1024
 assert(PRINTS_BYTES_MAX + PRINTS_CHUNKS_MAX * 5 < FRAME_BYTES_MAX)
-/** One Raft, membership, move or join message. Raft entries are split to fit. */
+/** The largest Raft, membership, move or join message. Raft entries are split to fit. */
 export const MESSAGE_BYTES_MAX = 512 * 1024
-/** Fits a site's digest of 200 VMs. */
+/** The largest gossip message, which fits the digest of a site with 200 VMs. */
 export const GOSSIP_BYTES_MAX = 64 * 1024
-/** Frames queued for one peer; beyond it the oldest are dropped, as the network may drop them. */
+/** The most frames that are queued for one peer. Beyond that the oldest are dropped, as the network may drop them too. */
 export const SEND_QUEUE_FRAMES_MAX = 256
-/** Inbound streams of one protocol from one peer. */
+/** The most inbound streams of one protocol from one peer. */
 export const INBOUND_STREAMS_MAX = 64
-/** Requests in progress for one peer; more are refused with PEER_BUSY. */
+/** The most requests in progress for one peer. Further requests are refused with PEER_BUSY. */
 export const REQUESTS_PER_PEER_MAX = 64
-/** A peer that sends more is disconnected. A newer version that this one misreads shows long before. */
+/**
+ * A peer that sends more bad frames in a minute is disconnected. If this version misreads a newer one, that shows long
+ * before the limit.
+ */
 export const BAD_FRAMES_PER_MINUTE_MAX = 20
-/** How long a disconnected peer is refused. */
+/** How long a peer is refused after it was disconnected for bad frames. */
 export const REFUSED_MS = 60_000
-/** Peers with a permanent connection while a mesh is not quiet; in a larger mesh, a subset that a hash selects. */
+/** The most peers to which a peer stays connected while the mesh is not quiet. In a larger mesh a hash selects them. */
 export const PEERS_KEPT_MAX = 64
 
 // Quiet links between sites -------------------------------------------------------------------------------------
 
 /** After its start a peer connects to PEERS_KEPT_MAX others for this long, to measure round trips, find relays and fill its DHT table. */
 export const MEETING_MS = 30_000
-/** Peers of other sites to which a peer then stays connected: gossip needs three neighbours. */
+/** The number of peers at other sites to which a peer of a quiet mesh stays connected. Gossip needs three neighbours. */
 export const STANDING_PEERS = 3
-/** A standing connection is pinged after this silence. Some NATs forget a connection after two minutes. */
+/** A permanent connection is pinged after being idle for this long. Some NATs forget a connection after two minutes. */
 export const KEEP_ALIVE_MS = 110_000
 /** A connection that neither end has used or pinged for this long is closed. */
 export const UNUSED_MS = 150_000
-/** Between probes of the one other site that a site watches: 0.1 GB a month at each end. */
+/** The interval at which a site probes the one other site that it watches. That costs 0.1 GB a month at each end. */
 export const WATCH_MS = 8_000
-/** The same where one of the two is metered. */
+/** The interval between probes of a watched site if either of the two sites is metered. */
 export const WATCH_METERED_MS = 45_000
-/** Between comparisons of members and digests with a neighbour, while they change. */
+/** The interval between comparisons of members and digests with a neighbour, while they change. */
 export const COMPARE_MS = 5_000
 /** Without a command for this long, the leader of the mesh slows its heartbeats down. */
 export const REST_AFTER_MS = 10_000
-/** The time between them then, in ticks: 0.55 GB a month for each voter. */
+/** The heartbeat interval of an idle mesh leader, in ticks. It costs 0.55 GB a month for each voter. */
 export const REST_TICKS = 125
-/** The same for a single voter, which no election can replace. */
+/** The heartbeat interval of an idle leader that is the only voter, and that no election can replace. */
 export const REST_TICKS_MAX = 1_000
-/** How long a source holds the request of a follower at another site, while it hears the group. */
+/** How long a source holds the request of a follower at another site, while the source is in contact with the group. */
 export const FOLLOW_QUIET_MS = 1_800_000
-/** Before a follower asks another follower again that had nothing, as the keepers of a lost site's log do for days. */
+/**
+ * The longest backoff before a follower again asks another follower that had no new entries. Peers with copies of a
+ * lost site's log do that for days.
+ */
 export const FOLLOW_AGAIN_QUIET_MS_MAX = 64_000
-/** Between questions to a peer of another site about a vote or a copy, unless it has restarted. */
+/**
+ * The interval at which a peer of another site is asked whether it can vote or keep a log copy, unless it has
+ * restarted.
+ */
 export const SURVEY_QUIET_MS = 12 * 3_600_000
-/** Between digests of a site at which nothing changes: they bring the daily trend of its disks. */
+/** The interval between the digests of a site at which nothing changes. They carry the daily trend of its disk usage. */
 export const DIGEST_QUIET_MS = 24 * 3_600_000
 /** The age from which the load of a metered site is asked for again while an operator looks at it. */
 export const LOAD_METERED_MS = 600_000
-/** Peers without a connection that one question to all peers dials. */
+/** The most unconnected peers that are dialled for one request to all peers. */
 export const ON_DEMAND_PEERS_MAX = 256
 
 // Relays ---------------------------------------------------------------------------------------------------------
 
-/** Peers that one relay keeps reachable; more use another relay. */
+/** The most peers that one relay keeps reachable. Further peers use another relay. */
 export const RELAY_SLOTS_MAX = 256
-/** Circuits of one peer through one relay: one for each permanent connection, and its replacement. */
+/** The most circuits of one peer through one relay: one for each permanent connection, and its replacement. */
 export const CIRCUITS_MAX = 2 * PEERS_KEPT_MAX
-/** Then the circuit is closed, and the next dial tries the direct path first. */
+/** The longest lifetime of a relay circuit. After it the next dial tries the direct path first. */
 export const CIRCUIT_MS_MAX = 7 * 24 * 3_600_000
-/** Both directions of one circuit: hours of Raft and gossip traffic. */
+/** The most bytes that one relay circuit carries in both directions, enough for hours of Raft and gossip traffic. */
 export const CIRCUIT_BYTES_MAX = 4 * 1024 ** 3
-/** Bulk data that one channel sends through a relay: a third of a 100 Mbit/s link, which the relay carries twice. */
+/**
+ * The rate at which one channel may send bulk data through a relay: a third of a 100 Mbit/s link, which the relay
+ * carries twice.
+ */
 export const CIRCUIT_BULK_BYTES_PER_S = 4 * 1024 ** 2
-/** Peers that are asked whether they can dial this one. */
+/** The most peers that a peer asks whether they can dial it. */
 export const REACH_ASKED_MAX = 8
-/** Dials made at once for peers that ask. */
+/** The most dial-backs that a peer makes at once for peers that test their reachability. */
 export const REACH_DIALS_MAX = 4
 
 // Sockets for bulk ----------------------------------------------------------------------------------------------
 
-/** Validity of a socket's key: covers its delivery, the dial, and a lost packet of each. */
+/** How long the key of a bulk socket is valid. The time covers the key's delivery, the dial, and a lost packet in each. */
 export const BULK_TICKET_MS = 15_000
-/** Keys of one peer that wait for a handshake. */
+/** The most unused keys for bulk sockets that one peer may hold. */
 export const BULK_TICKETS_MAX = 64
-/** Then the channel uses a stream instead. */
+/** The timeout for requesting the key of a bulk socket, after which the channel uses a libp2p stream. */
 export const BULK_ASK_MS = 10_000
-/** TCP repeats a lost first packet after 1 s and after 3 s. */
+/** The timeout for connecting a bulk socket. TCP repeats a lost first packet after 1 s and after 3 s. */
 export const BULK_DIAL_MS = 3_500
-/** Of sixteen peers that connected at once over 5 Mbit/s, the slowest took 7 s. */
+/**
+ * The timeout for the TLS handshake of a bulk socket. Of sixteen peers that connected at once over 5 Mbit/s, the
+ * slowest took 7 s.
+ */
 export const BULK_HANDSHAKE_MS = 10_000
 assert(BULK_DIAL_MS + BULK_HANDSHAKE_MS < BULK_TICKET_MS)
-/** In progress for all peers; others use streams. */
+/** The most bulk handshakes in progress for all peers. Further channels use libp2p streams. */
 export const BULK_HANDSHAKES_MAX = 64
-/** In progress for one address: a site behind one NAT after a power cut. */
+/** The most bulk handshakes in progress from one address, enough for a site behind one NAT after a power cut. */
 export const BULK_HANDSHAKES_PER_ADDRESS_MAX = 32
-/** Round trip from which a channel may open several sockets. */
+/** The shortest round-trip time at which a channel may open several sockets. */
 export const BULK_LANES_RTT_MS_MIN = 20
-/** Sockets of one channel: at 100 ms and 1 % loss, one socket with CUBIC reaches 1.3 Mbit/s. */
+/** The most sockets of one channel. At 100 ms and 1 % loss, one socket with CUBIC reaches 1.3 Mbit/s. */
 export const BULK_LANES_MAX = 48
 assert(BULK_LANES_MAX <= INBOUND_STREAMS_MAX - 16)
-/** Pieces received out of order: 8 MiB, a second at 64 Mbit/s. */
+/** The most pieces that a channel may receive out of order. They make 8 MiB, or a second at 64 Mbit/s. */
 export const BULK_AHEAD_PIECES = 512
 
 // Time -----------------------------------------------------------------------------------------------------------
 
-/** Six round trips of 300 ms, and some reserve. */
+/** The timeout of a dial, which allows six round trips of 300 ms and some reserve. */
 export const DIAL_MS_MAX = 5_000
 assert(NO_SOURCE_MS >= DIAL_MS_MAX * 4)
-/** A forwarded request: two seconds for a refusal, and one slow round trip. */
+/** The timeout of a forwarded request. It allows two seconds until the receiver refuses, and one slow round trip. */
 export const REQUEST_MS = 2_500
 /** How long a proposal waits for a leader that is missing or silent. */
 export const PROPOSE_MS = 2_000
-/** One attempt to send a proposal. Repeating it is safe. */
+/** The timeout of one attempt to send a proposal. Retrying is safe. */
 export const ATTEMPT_MS = 1_000
 assert(ATTEMPT_MS < PROPOSE_MS)
 /** How long a request or a proposal waits for a peer that is slow, but answers (node/base/patience.ts). */
 export const SLOW_ANSWER_MS = 20_000
-/** Pause between attempts. */
+/** The pause between attempts to reach a group's leader. */
 export const LEADER_AGAIN_MS = 100
 /** Raft's tick. node/cluster/raft/ticker.ts sleeps through ticks in which nothing is due. */
 export const TICK_MS = 10
-/** Until the group commits its own timing. */
+/** The heartbeat interval until the group commits its own timing. */
 export const HEARTBEAT_TICKS = 50
-/** Until the group commits its own timing. Three lost heartbeats start no election. */
+/** The election timeout until the group commits its own timing. Three lost heartbeats start no election. */
 export const ELECTION_TICKS = 200
 assert(HEARTBEAT_TICKS * 4 <= ELECTION_TICKS)
 /** A shorter election timeout would expire during a garbage collection. */
 export const ELECTION_MS_MIN = 150
 export const ELECTION_MS_MAX = 10_000
-/** More than twenty heartbeats a second gain nothing. */
+/** The shortest heartbeat interval. More than twenty heartbeats a second gain nothing. */
 export const HEARTBEAT_MS_MIN = 50
-/** Finds a broken link within a second. */
+/** The longest regular heartbeat interval, which detects a broken link within a second. */
 export const HEARTBEAT_MS_MAX = 500
 assert(HEARTBEAT_MS_MIN * 3 <= ELECTION_MS_MIN && HEARTBEAT_TICKS * TICK_MS <= HEARTBEAT_MS_MAX)
 assert(ELECTION_TICKS * TICK_MS <= ELECTION_MS_MAX)
 
 // Raft groups ----------------------------------------------------------------------------------------------------
 
-/** A move carries a VM spec of 32 KiB, with its disks. */
+/** The largest proposal. The proposal of a move carries a VM spec of 32 KiB, with its disks. */
 export const PROPOSAL_BYTES_MAX = 128 * 1024
-/** The command in a proposal, without its envelope. */
+/** The largest command in a proposal, without its envelope. */
 export const COMMAND_BYTES_MAX = PROPOSAL_BYTES_MAX - 1_024
-/** Uncommitted proposals on one leader. */
+/** The most uncommitted proposals on one leader. */
 export const PROPOSALS_MAX = 1_024
-/** Kept behind the newest snapshot. A follower that lacks older entries gets a snapshot. */
+/**
+ * The number of log entries that are kept from before the newest snapshot. A follower that lacks older entries gets a
+ * snapshot.
+ */
 export const LOG_ENTRIES_KEPT = 1_024
-/** Entries between snapshots. */
+/** The number of log entries between snapshots. */
 export const SNAPSHOT_EVERY_ENTRIES = 4_096
 export const SNAPSHOT_PART_BYTES = 256 * 1024
 assert(SNAPSHOT_PART_BYTES < MESSAGE_BYTES_MAX)
-/** For one follower: 512 KiB fill a 10 Mbit/s link of 300 ms. */
+/**
+ * The number of snapshot parts in flight to one follower. Their 512 KiB fill a 10 Mbit/s link with a round trip of 300
+ * ms.
+ */
 export const SNAPSHOT_PARTS_IN_FLIGHT = 2
-/** The state of one group: 4,096 VMs with specs of 32 KiB. */
+/** The largest state of one group, enough for 4,096 VMs with specs of 32 KiB. */
 export const STATE_BYTES_MAX = 128 * 1024 ** 2
-/** Each start of a peer that proposes opens one session. Beyond this, the least recently used one ends. */
+/**
+ * The most client sessions of a group. A peer that proposes opens one session after each start. Beyond the limit the
+ * least recently used session ends.
+ */
 export const SESSIONS_MAX = 4_096
-/** An unused session ends. Proposals are retried for seconds only. */
+/** A client session expires after being unused for this long. Proposals are retried for seconds only. */
 export const SESSION_MS = 3_600_000
 /** How far one entry may advance the group's clock, so that a single wrong clock ends no session. */
 export const CLOCK_STEP_MS_MAX = 10_000
 assert(CLOCK_STEP_MS_MAX * 100 < SESSION_MS)
-/** Proposals of one session in progress. */
+/** The most proposals of one session in progress. */
 export const SESSION_WINDOW = 1_024
 assert(SESSION_WINDOW === PROPOSALS_MAX)
-/** Characters of JSON. A longer answer is sent, and not kept for a retry. */
+/**
+ * The longest answer to a proposal that is kept for a retry, in characters of JSON. A longer answer is sent but not
+ * kept.
+ */
 export const ANSWER_LENGTH_MAX = 4_096
-/** Answers kept for retries, for all sessions. */
+/** The most answers that are kept for retries, for all sessions together. */
 export const ANSWERS_MAX = 65_536
-/** Characters of these answers: a whole window of the longest ones fits. */
+/** The most characters of all answers that are kept for retries. A whole session window of the longest answers fits. */
 export const ANSWERS_LENGTH_MAX = 8 * 1024 ** 2
 assert(SESSION_WINDOW * ANSWER_LENGTH_MAX <= ANSWERS_LENGTH_MAX && SESSION_WINDOW <= ANSWERS_MAX)
-/** Up to 3 bytes a character, 16 bytes for each answer's frame, 64 for a session's. */
+/**
+ * The largest size of the sessions in a snapshot: up to 3 bytes for a character, and an overhead of 16 bytes for each
+ * answer and 64 for each session.
+ */
 const SESSIONS_BYTES_MAX = 3 * ANSWERS_LENGTH_MAX + 16 * ANSWERS_MAX + 64 * SESSIONS_MAX + 1_024
-/** The state and its sessions. */
+/** The largest Raft snapshot, which holds the state and the client sessions. */
 export const SNAPSHOT_BYTES_MAX = STATE_BYTES_MAX + SESSIONS_BYTES_MAX
-/** More voters slow every write. */
+/** The most voters of a group. More voters slow every write. */
 export const VOTERS_MAX = 7
-/** Their ids are part of every snapshot message. */
+/** The most learners of a group. Their ids are part of every snapshot message. */
 export const LEARNERS_MAX = 1_024
-/** A peer id of 64 characters, `#`, and an incarnation of 10 digits. */
+/** The longest member id: a peer id of 64 characters, `#`, and an incarnation of 10 digits. */
 export const MEMBER_ID_LENGTH_MAX = 75
 export const CONFIGURATION_BYTES_MAX = (LEARNERS_MAX + 3 * VOTERS_MAX) * (MEMBER_ID_LENGTH_MAX + 2) + 256
 assert(SNAPSHOT_PART_BYTES + CONFIGURATION_BYTES_MAX + 1_024 < MESSAGE_BYTES_MAX)
-/** Peers whose round trips a candidate voter reports to the leader. */
+/** The most peers whose round trips a candidate voter reports to the leader. */
 export const ROLES_ROUND_TRIPS_MAX = 32
-/** Peers that a leader considers as voters at a time. */
+/** The most peers that a leader considers as voters at a time. */
 export const CANDIDATES_MAX = 64
-/** Candidates measured at once, so that 200 new peers do not load the leader. */
+/** The most candidate voters that are measured at once, so that 200 new peers do not load the leader. */
 export const CANDIDATES_ASKED_MAX = 8
-/** Earlier generations that a group remembers, one for each recovery. */
+/** The most earlier generations that a group remembers, one for each recovery. */
 export const LINEAGE_MAX = 16
-/** Rival generations of a site's group that the mesh remembers; each is an operator's mistake. */
+/** The most rival generations of a site's group that the mesh remembers. Each results from an operator's mistake. */
 export const RIVALS_MAX = 4
-/** Logs of other sites that one peer keeps copies of. Their states are in memory. */
+/** The most logs of other sites that one peer keeps copies of. Their states are in memory. */
 export const COPIES_KEPT_MAX = 32
-/** The same in a mesh with limited sites, whose few trusted ones keep all copies. */
+/** The most log copies on one peer in a mesh with limited sites, where the few trusted sites keep all copies. */
 export const COPIES_KEPT_BY_TRUSTED_MAX = 256
-/** Peers of other sites that a leader asks to keep a copy, one of each site. */
+/** The most peers that a site's leader asks to keep a log copy, each at a different site. */
 export const COPIES_ASKED_MAX = 8
-/** Entries of one append message, with 64 bytes for each frame. A single larger entry is sent alone. */
+/**
+ * The most bytes of entries in one append message, counting 64 bytes of overhead for each entry. A single larger entry
+ * is sent alone.
+ */
 export const APPEND_BYTES_MAX = 256 * 1024
 export const APPEND_ENTRIES_MAX = 1_024
 assert(APPEND_BYTES_MAX + PROPOSAL_BYTES_MAX + 4_096 < MESSAGE_BYTES_MAX)
 /** How long a commit index waits to be sent with the next entries. */
 export const COMMIT_WAIT_MS = 5
 assert(COMMIT_WAIT_MS < TICK_MS)
-/** Append messages in flight to one follower. */
+/** The most append messages in flight to one follower. */
 export const INFLIGHT_APPENDS_MAX = 64
-/** Fills 100 Mbit/s at 300 ms. */
+/** The most bytes of entries in flight to one follower. They fill 100 Mbit/s at a round trip of 300 ms. */
 export const INFLIGHT_APPEND_BYTES_MAX = 4 * 1024 ** 2
 assert(INFLIGHT_APPENDS_MAX < SEND_QUEUE_FRAMES_MAX)
-/** On one leader; beyond it proposals are refused as busy. */
+/** The most bytes of uncommitted entries on one leader. Beyond that, proposals are refused as busy. */
 export const UNCOMMITTED_BYTES_MAX = 16 * 1024 ** 2
-/** A leader whose disk does not write for this long hands over. A worn SD card takes less for an fsync. */
+/** A leader whose disk does not write for this long transfers the leadership. A worn SD card takes less for an fsync. */
 export const STUCK_WRITE_MS = 5_000
-/** Pause before a failed write is tried again. */
+/** The pause before a failed write of a Raft log is retried. */
 export const WRITE_AGAIN_MS = 1_000
 assert(WRITE_AGAIN_MS < STUCK_WRITE_MS)
-/** Between backups of a group with a single voter, for each MiB of its state: a damaged log costs seconds of changes. */
+/**
+ * The interval between backups of a group with a single voter, for each MiB of its state. A damaged log then loses only
+ * seconds of changes.
+ */
 export const COPY_MS = 5_000
-/** Until the disk has the commit index of an applied entry. `raft recover` keeps entries up to that index. */
+/**
+ * The delay before the commit index of an applied entry is written to disk. `raft recover` keeps entries up to that
+ * index.
+ */
 export const COMMIT_NOTE_MS = 500
-/** Linearizable reads that wait on one peer. */
+/** The most linearizable reads that wait on one peer. */
 export const READS_MAX = 1_024
 assert(PROPOSAL_BYTES_MAX * 2 < MESSAGE_BYTES_MAX)
 
 // Following a group without a vote -------------------------------------------------------------------------------
 
-/** How long a source holds a request until it has newer entries. */
+/** How long a source holds a follower's request while there are no newer entries. */
 export const FOLLOW_HOLD_MS = 5_000
-/** Followers of one source; more are sent to another. */
+/** The most followers of one source. Further followers are sent to another source. */
 export const FOLLOWERS_MAX = 256
-/** Unacknowledged answers of one source to all its followers. */
+/** The most bytes of unacknowledged answers from one source to all its followers. */
 export const FOLLOW_IN_FLIGHT_BYTES_MAX = 8 * 1024 ** 2
 assert(FOLLOW_IN_FLIGHT_BYTES_MAX > 2 * MESSAGE_BYTES_MAX)
-/** Then an unacknowledged answer counts as lost: a page at 1 Mbit/s takes less. */
+/** The time after which an unacknowledged answer to a follower counts as lost. A page takes less at 1 Mbit/s. */
 export const FOLLOW_FLIGHT_MS = 10_000
-/** Peers between a follower and a member of the group. */
+/** The most peers between a follower and a member of the group. */
 export const FOLLOW_HOPS_MAX = 4
-/** A source whose state is older has lost contact with the group, and is replaced: two held requests, and time to repeat them. */
+/**
+ * A source whose state is older than this has lost contact with the group, and is replaced. The time covers two held
+ * requests and their retries.
+ */
 export const FOLLOW_ADRIFT_MS = 15_000
 assert(FOLLOW_ADRIFT_MS >= 2 * FOLLOW_HOLD_MS + 2 * REQUEST_MS)
 /** How long a source may lag behind the newest known index. */
 export const FOLLOW_BEHIND_MS = 10_000
-/** Between searches for a nearer source. */
+/** The interval at which a follower searches for a nearer source. */
 export const FOLLOW_LOOK_MS = 30_000
 /** A member that hears no leader for this long follows like a peer without a vote. */
 export const FOLLOW_AFTER_MS = 5_000
-/** Between checks of the connected sources. */
+/** The interval at which a follower checks the connected sources. */
 export const FOLLOW_BEAT_MS = 1_000
-/** Before a source that had nothing is asked again; doubles each time. */
+/** The first delay before a source that had no entries to give is asked again. The delay doubles each time. */
 export const FOLLOW_AGAIN_MS_MIN = 500
 export const FOLLOW_AGAIN_MS_MAX = 8_000
-/** Older snapshots that a source keeps for followers that are receiving them. */
+/** The most older snapshots that a source keeps for followers that are receiving them. */
 export const FOLLOW_SNAPSHOTS_KEPT = 2
 
 // Removed peers --------------------------------------------------------------------------------------------------
 
-/** Before a removed peer that still dials is told again. */
+/** The delay before a removed peer that still dials is notified of its removal again. */
 export const REMOVAL_NOTICE_AGAIN_MS = 30_000
-/** Two round trips over a slow link. */
+/** The timeout for sending a removal notice, which allows two round trips over a slow link. */
 export const REMOVAL_NOTICE_MS = 3_000
 
 // Requests of other peers ----------------------------------------------------------------------------------------
 
-/** Journal lines per minute about one peer's requests, so that a compromised peer fills no disk. */
+/** The most journal lines per minute about one peer's requests, so that a compromised peer fills no disk. */
 export const REQUESTS_NOTED_MAX = 60
 
 // What a mesh holds ----------------------------------------------------------------------------------------------
 
 export const PEERS_MAX = 16_384
 export const SITES_MAX = 4_096
-/** Removed peers whose names are remembered. */
+/** The most removed peers whose names are remembered. */
 export const REMOVED_MAX = 256
 export const SITE_PEERS_MAX = 256
-/** Versions of godwit that a site's digest names. */
+/** The most versions of godwit that a site's digest names. */
 export const DIGEST_VERSIONS_MAX = 8
 export const SITE_VMS_MAX = 4_096
-/** Free volumes at which a site makes no new ones. */
+/** A site with this many unattached volumes creates no new volumes. */
 export const VOLUMES_MAX = 4_096
-/** VMs that a site's digest names. */
+/** The most VMs that a site's digest names. */
 export const DIGEST_VMS_MAX = 200
-/** Older versions of an image that its name keeps. */
+/** The most older versions that are kept under an image's name. */
 export const IMAGE_VERSIONS_MAX = 15
-/** Bridges that a host publishes. */
+/** The most bridges that a host publishes. */
 export const HOST_BRIDGES_MAX = 32
-/** IPv4 subnets that a host publishes, so that placement keeps overlapping networks away from it. */
+/** The most IPv4 subnets that a host publishes. Placement uses them to keep overlapping networks away from the host. */
 export const HOST_LANS_MAX = 32
-/** Deleted VMs that a site remembers, so that a late command of a move does not restore one. */
+/** The most deleted VMs that a site remembers, so that a late command of a move does not restore one. */
 export const TOMBSTONES_MAX = 1_024
-/** Remembered for a day after they expire, so that a late use gets the reason of its refusal. */
+/** The most join tokens. A token is remembered for a day after it expires, so that a late use is told why it is refused. */
 export const TOKENS_MAX = 256
-/** Besides those: tokens with deputies, which wait in boxes on a shelf. One for each peer that a mesh can have. */
+/**
+ * The most tokens with deputies, in addition to TOKENS_MAX. They are for prepared hosts that wait on a shelf, so a
+ * large mesh needs one for each peer.
+ */
 export const SHELF_TOKENS_MAX = 4_096
-/** Peers that admit with a token in place of its issuer. Their addresses make the token longer. */
+/** The most peers that accept a token in place of its issuer. Their addresses make the token longer. */
 export const DEPUTIES_MAX = 2
-/** Hosts that wait for a spare. Each has its labels in the mesh's state. */
+/** The most hosts that wait to be replaced by a spare. Each has its labels in the mesh's state. */
 export const SPARES_MAX = 64
-/** A request to a status endpoint is compared with all of them. */
+/** The most viewer tokens. A request to a status endpoint is compared with all of them. */
 export const VIEWER_TOKENS_MAX = 64
-/** Each peer keeps the whole list, so that it can admit an operator while it is cut off. */
+/** The most operators of a mesh. Each peer keeps the whole list, so that it can admit an operator while it is cut off. */
 export const OPERATORS_MAX = 256
-/** A site copies all of them with one entry of its log. */
+/** The most projects of a mesh. A site copies all of them with one entry of its log. */
 export const PROJECTS_MAX = 256
-/** Of a project, in CPUs or MiB: the largest disk of a spec. */
+/** The largest value of a project's quota, in CPUs or MiB. It covers the largest disk of a spec. */
 export const QUOTA_MAX = 2 ** 40
-/** VMs that a host names in its usage, so that it fits one answer. It adds up the others by project. */
+/**
+ * The most VMs that a host names in its usage report, so that the report fits one answer. The remaining VMs are added
+ * up by project.
+ */
 export const USAGE_VMS_MAX = 1_000
 export const NAME_LENGTH_MAX = 63
 export const LABELS_MAX = 32
-/** Entries in each list of a VM's `placement`. Each is compared with every host. */
+/** The most entries in each list of a VM's `placement`. Each is compared with every host. */
 export const RULES_MAX = 16
-/** Characters of one comparison in a rule: a list of twenty hosts fits. */
+/** The most characters of one comparison in a placement rule. A list of twenty hosts fits. */
 export const CLAUSE_LENGTH_MAX = 256
-/** Points of one preference: ten times the difference between an empty and a full host. */
+/** The largest weight of a placement preference, ten times the difference in score between an empty and a full host. */
 export const WEIGHT_MAX = 1_000
-/** VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
+/** The most VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
 export const TIED_VMS_MAX = 16_384
 export const DISKS_MAX = 16
-/** Times that the memory of a running guest can grow. */
+/** The number of times that the memory of a running guest can grow. */
 export const MEMORY_SLOTS = 8
-/** That a host names for containers. Each of its samples has their names. */
+/** The most folders that a host offers to containers. Each telemetry sample of the host lists their names. */
 export const HOST_FOLDERS_MAX = 32
-/** Programs that check the hardware of a host. Each that fails has a line in its samples, and in the digests of its site. */
+/**
+ * The most programs that check the hardware of a host. Each failing check adds a line to the host's samples, and to the
+ * digests of its site.
+ */
 export const HOST_CHECKS_MAX = 8
-/** Volumes in a site's state: no deletion of a VM is refused for their number. */
+/** The most volumes in a site's state. It is so large that deleting a VM is never refused for the number of volumes. */
 export const VOLUME_RECORDS_MAX = VOLUMES_MAX + SITE_VMS_MAX * DISKS_MAX
 export const NICS_MAX = 8
-/** Ports of the host that lead to one card of a guest. */
+/** The most host ports that are forwarded to one NIC of a guest. */
 export const FORWARDS_MAX = 32
-/** Named devices of one VM: their ports are the functions of one PCI slot. */
+/** The most host devices of one VM. Their ports are the functions of one PCI slot. */
 export const VM_DEVICES_MAX = 8
-/** Named devices of one host. The faults of all are in each of its samples. */
+/** The most named devices of one host. Each sample of the host lists the faults of all its devices. */
 export const HOST_DEVICES_MAX = 32
-/** Pools of one host. Each is in each of its samples. */
+/** The most pools of one host. Each sample of the host lists all its pools. */
 export const HOST_POOLS_MAX = 8
-/** Of the address of a device, or its fault. A USB serial number has up to 126 characters. */
+/** The longest text for a device's address or fault. A USB serial number has up to 126 characters. */
 export const DEVICE_TEXT_MAX = 200
-/** As many as resolvers read. */
+/** The most DNS servers of a NIC, which is as many as resolvers read. */
 export const NAME_SERVERS_MAX = 3
 export const SPEC_BYTES_MAX = 32 * 1024
-/** The firmware for arm64 uses this much, of which a third is always blank. OVMF has 528 KiB. */
+/**
+ * The largest store of UEFI variables. The firmware for arm64 uses this much, of which a third is always blank. OVMF
+ * has 528 KiB.
+ */
 export const UEFI_VARIABLES_BYTES_MAX = 768 * 1024
-/** The memory of swtpm holds about 173 KiB. In base64 it fits into a frame with OVMF's variables, even if those cannot be compressed. */
+/**
+ * The largest TPM state. The memory of swtpm holds about 173 KiB. In base64 the state fits into a frame with OVMF's
+ * variables, even if those cannot be compressed.
+ */
 export const TPM_STATE_BYTES_MAX = 192 * 1024
 assert(((528 * 1024 + TPM_STATE_BYTES_MAX) * 4) / 3 < FRAME_BYTES_MAX)
-/** The same as on EC2. */
+/** The longest user data, which is the same limit as on EC2. */
 export const USER_DATA_LENGTH_MAX = 16_384
-/** Of one secret: a private key with its certificates. Sealed, it takes two thirds of the user data. */
+/** The largest secret, enough for a private key with its certificates. Sealed, it takes two thirds of the user data. */
 export const SECRET_BYTES_MAX = 8_192
-/** Hosts that can open an envelope without help; each adds 108 characters to the user data. The other hosts of their site ask them. */
+/**
+ * The most hosts that can decrypt a VM's sealed secrets themselves. Each adds 108 characters to the user data. The
+ * other hosts of the site ask one of them.
+ */
 export const SEALED_HOSTS_MAX = 8
-/** The longest holds all the user data of a queued `vm create`, in base64. */
+/** The longest encrypted envelope, which holds all the user data of a queued `vm create` in base64. */
 export const ENVELOPE_LENGTH_MAX = 48 * 1024
-/** Commands that wait for sites which are cut off. Every peer holds them. */
+/** The most commands that wait for sites which are cut off. Every peer holds them. */
 export const QUEUED_MAX = 1_024
-/** Of those, for one site: it carries them out one at a time. */
+/** The most queued commands for one site, which carries them out one at a time. */
 export const SITE_QUEUED_MAX = 64
-/** One queued command, with a spec and its sealed user data. It fits one entry of a log. */
+/** The longest queued command, with a spec and its sealed user data. It fits one entry of a log. */
 export const QUEUED_LENGTH_MAX = 96 * 1024
-/** All queued commands together. */
+/** The largest total length of all queued commands. */
 export const QUEUE_LENGTH_MAX = 4 * 1024 ** 2
-/** Results of queued commands that a log keeps: those of a full queue. */
+/** The most results of queued commands that a log keeps, enough for a full queue. */
 export const QUEUED_KEPT = 1_024
-/** The reason in such a result. */
+/** The longest reason in the result of a queued command. */
 export const QUEUED_TEXT_MAX = 400
-/** How long a command may wait: a site may be closed for a season. */
+/** How long a queued command may wait. A site may be closed for a season. */
 export const QUEUED_MS_MAX = 365 * 86_400_000
 export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
-/** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */
+/** How soon after a synced write an older copy of the data folder is detected. Each update of the mark costs two fsyncs. */
 export const BINDING_RAISE_MS = 1_000
-/** Moves of one plan that have started and not ended: its leader follows each of them. */
+/** The most moves of one plan that are in progress at once. The site's leader tracks each of them. */
 export const MOVES_AHEAD_MAX = 16
-/** Checks after one move. A guest's agent runs one command after the other. */
+/** The most checks after one move, or in a VM's `health`. A guest's agent runs one command after the other. */
 export const CHECKS_MAX = 8
-/** A short script. */
+/** The longest check, enough for a short script. */
 export const CHECK_LENGTH_MAX = 1_000
-/** Of JSON from outside. The deepest request, a VM's spec, has 6 levels, and the deepest answer 8. */
+/** The deepest nesting of JSON from outside. The deepest request, a VM's spec, has 6 levels, and the deepest answer 8. */
 export const JSON_DEPTH_MAX = 32
-/** Of all maps of one request. A spec with every card, disk and label has 300; a peer that passes a request on tries each for a default. */
+/**
+ * The most keys in all maps of one request. A spec with every NIC, disk and label has 300. A peer that forwards a
+ * request tests whether each key is at its default.
+ */
 export const REQUEST_KEYS_MAX = 1_024
-/** Finished jobs that a peer keeps, at about 1 KiB each: a job every ten minutes for JOB_KEPT_MS. */
+/** The most finished jobs that a peer keeps, at about 1 KiB each. That allows a job every ten minutes for JOB_KEPT_MS. */
 export const JOBS_KEPT = 1_024
-/** After the end of a job: an operator who is back after a weekend, or a week, still reads it. */
+/** How long a finished job is kept, so that an operator who returns after a weekend or a week can still read it. */
 export const JOB_KEPT_MS = 7 * 86_400_000
-/** Of a job's view, and of what was asked for. All checks of a move fit, in any script. */
+/** The largest size of a job's view, and of its request. All checks of a move fit, even in multi-byte characters. */
 export const JOB_RECORD_BYTES_MAX = 64 * 1024
-/** In one list of the whole mesh, besides those that run. */
+/** The most jobs in one list of the whole mesh, not counting running jobs. */
 export const JOBS_LISTED_MAX = 10_000
-/** Steps of a plan: it fits into one entry of a log, and into one answer. A command carries out a larger one itself. */
+/**
+ * The most steps of a plan, so that the plan fits into one log entry and one answer. The CLI carries out a larger plan
+ * itself.
+ */
 export const PLAN_STEPS_MAX = 256
-/** Steps of all plans in a site's state, at about 1 KiB each. The oldest plans that have ended make room. */
+/** The most steps of all plans in a site's state, at about 1 KiB each. The oldest finished plans are dropped first. */
 export const PLAN_STEPS_KEPT = 2_048
-/** The options of a plan, as JSON: all checks of a move fit. */
+/** The longest JSON of a plan's options. All checks of a move fit. */
 export const PLAN_TERMS_LENGTH_MAX = 32 * 1024
-/** A failure, a forecast or the warnings of a step. */
+/** The longest text for the failure, the forecast or the warnings of a plan's step. */
 export const STEP_TEXT_MAX = 1_200
-/** Why the planner has made a step: a sentence with three names and a clause. */
+/** The longest reason that the planner gives for a step, enough for a sentence with three names and a placement clause. */
 export const REASON_LENGTH_MAX = 300
-/** Steps of one rebalancing: with their reasons they fit into one entry of a log. The next one goes on from there. */
+/**
+ * The most steps of one rebalancing, which fit into one log entry with their reasons. The next rebalancing continues
+ * from there.
+ */
 export const REBALANCE_STEPS_MAX = 64
-/** What `godwit status` knows of the faults that no step mends; `godwit plan` has more. */
+/** The most notices in `godwit status` about faults that no planned step fixes. `godwit plan` shows more. */
 export const ADVICE_NOTICES_MAX = 8
-/** A site's policy as JSON: a week of prices with all their digits fits. */
+/** The longest JSON of a site's policy. A week of prices with all their digits fits. */
 export const POLICY_LENGTH_MAX = 8 * 1024
-/** Versions of a site's policy to which it can go back. */
+/** The number of versions of a site's policy that are kept for rollback. */
 export const POLICY_VERSIONS_KEPT = 16
-/** The failed moves of a VM that its site's log remembers, so that the planner avoids their destinations. */
+/** The most failed moves of a VM that its site's log remembers, so that the planner avoids their destinations. */
 export const FAILED_MOVES_KEPT = 4
-/** One answer with jobs crosses a link of 1 Mbit/s well within REQUEST_MS. */
+/** The longest page of a list of jobs, which crosses a link of 1 Mbit/s well within REQUEST_MS. */
 export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 
 // Networks that span sites ---------------------------------------------------------------------------------------
 
-/** A host has a namespace and a dnsmasq for each one that it uses. */
+/** The most networks of a mesh. A host has a network namespace and a dnsmasq for each network that it uses. */
 export const NETWORKS_MAX = 64
-/** Of a network: two for each of 2,048 sites. Every peer keeps about 50 bytes for each. */
+/** The most address blocks of a network, two for each of 2,048 sites. Every peer keeps about 50 bytes for each block. */
 export const BLOCKS_MAX = 4_096
-/** Those of its cards, and of as many that it had before. */
+/** The most addresses that one VM can hold: one for each NIC, and as many again for NICs that it had earlier. */
 export const ADDRESSES_OF_VM_MAX = 2 * NICS_MAX
-/** Of a network. The first packet of a connection is compared with each. */
+/** The most firewall rules of a network. The first packet of a connection is compared with each rule. */
 export const NETWORK_RULES_MAX = 256
-/** Of a network: one for the LAN of each site of a large mesh. Every router has a route to each. */
+/** The most ingress hosts of a network: one for the LAN of each site of a large mesh. Every router has a route to each. */
 export const ENTRY_HOSTS_MAX = 512
-/** Of a network. Every peer keeps them, and each is a rule at its entry host. */
+/** The most published ports of a network. Every peer keeps them, and each is a firewall rule at its ingress host. */
 export const PUBLISHED_PORTS_MAX = 1_024
-/** Of a network. Every router has a route to each. */
+/** The most laptops on a network. Every router has a route to each. */
 export const LAPTOPS_MAX = 256
-/** Tags of a VM, and its services. All hosts of its networks keep them. */
+/** The most tags of a VM, and the most services. All hosts of the VM's networks keep them. */
 export const TAGS_MAX = 16
-/** Parts in which a host announces its cards: a change costs one, and each fits into a message of gossip. */
+/**
+ * The number of pages in which a host announces the NICs of its VMs. A change resends one page, and each page fits into
+ * a gossip message.
+ */
 export const CARD_PAGES = 16
-/** They fit into a message, also with the most and longest tags and services. */
+/** The most NICs on one page. They fit into a message even with the most and longest tags and services. */
 export const CARDS_OF_PAGE_MAX = 192
-/** A host forwards to a VM that has left until all hosts of its networks have been reachable for so long. */
+/**
+ * A host forwards packets to a VM that has moved away until all hosts of the VM's networks have been reachable for this
+ * long.
+ */
 export const FORWARD_MS = 120_000
 
 // Fleets ---------------------------------------------------------------------------------------------------------
 
-/** Each has a line in the digests of its sites. */
+/** The most fleets of a mesh. Each fleet has a line in the digests of its sites. */
 export const FLEETS_MAX = 64
-/** VMs of one fleet at one site. They are updated one after the other. */
+/** The most VMs of one fleet at one site. They are updated one after the other. */
 export const FLEET_COUNT_MAX = 32
-/** Of a VM of a fleet. After a restore to a point of an older image, its system disk is not replaced. */
+/**
+ * The most system images that are remembered for a fleet's VM. After a restore to a point with an image older than
+ * these, the VM's system disk is not replaced.
+ */
 export const SYSTEM_IMAGES_KEPT = 64
-/** Of the snapshot before an update. A fault in data can take weeks to show, and each snapshot holds a system disk. */
+/**
+ * How long the snapshot from before a fleet update is kept. A fault in data can take weeks to show, and each snapshot
+ * holds a system disk.
+ */
 export const UPDATE_SNAPSHOT_MS = 30 * 86_400_000
-/** Of a rollout. Each is an entry in the mesh's log. */
+/** The most waves of a rollout. Each wave is an entry in the mesh's log. */
 export const WAVES_MAX = 16
-/** Of a fleet: `fleet history` lists them, and `fleet rollback` can return to them. */
+/** The number of revisions that a fleet keeps. `fleet history` lists them, and `fleet rollback` can return to them. */
 export const REVISIONS_KEPT = 20
-/** Of a revision. The mesh's log has their ids. */
+/** The most images of a fleet's revision. The mesh's log has their ids. */
 export const FLEET_IMAGES_MAX = 16
-/** Sites that hold a revision and its images before it is published, so that two of them may be lost. */
+/** The number of sites that hold a revision and its images before it is published, so that two of them may be lost. */
 export const REVISION_HOLDERS = 3
-/** Peers that may fail to become a holder, each within seconds. Then the revision has fewer. */
+/**
+ * The most peers that may fail to store a new revision, each within seconds. After that the revision is published with
+ * fewer holders.
+ */
 export const HOLDERS_TRIED_MAX = 8
-/** Sites that the mesh's log names as the reason for a pause or a withdrawal. */
+/** The most sites that the mesh's log names as the reason why a rollout was paused or withdrawn. */
 export const STOPPED_BY_MAX = 3
-/** Of an upload. In base64 it fits into a request to the control socket. */
+/** The size of the parts in which a revision is uploaded. In base64 a part fits into a request to the control socket. */
 export const REVISION_PART_BYTES = 512 * 1024
-/** A revision is read into memory. This is 2 KiB for each site of the largest mesh. */
+/** The largest revision of a fleet, which is read into memory. This is 2 KiB for each site of the largest mesh. */
 export const REVISION_BYTES_MAX = 8 * 1024 ** 2
 
 // Recovery points ------------------------------------------------------------------------------------------------
 
-/** Of one VM. They are listed as one tree. */
+/** The most snapshots of one VM. They are listed as one tree. */
 export const SNAPSHOTS_MAX = 256
-/** That share one snapshot. All are held until the slowest is. */
+/** The most VMs that share one snapshot. Each VM is held until the slowest VM is held too. */
 export const SNAPSHOT_VMS_MAX = 16
-/** Ancestors that a point names. If all of them are deleted, it is shown without a parent. */
+/** The most ancestors that a recovery point names. If all of them are deleted, the point is shown without a parent. */
 export const POINT_LINEAGE_MAX = 8
-/** One line of a list. */
+/** The longest description of a recovery point, which takes one line of a list. */
 export const POINT_DESCRIPTION_MAX = 200
-/** One answer with points crosses a link of 1 Mbit/s well within REQUEST_MS. */
+/** The number of recovery points in one answer, which then crosses a link of 1 Mbit/s well within REQUEST_MS. */
 export const POINTS_PAGE = 200
-/** Of one VM at one peer: a week of a point every 10 s. A peer that reports more counts as silent. */
+/**
+ * The most recovery points that are listed for one VM at one peer: a point every 10 s for a week. A peer that reports
+ * more counts as not answering.
+ */
 export const POINTS_LISTED_MAX = 65_536
-/** The deltas in the chains of one point. Resolving the point keeps two chunks of each in memory: 48 MiB. */
+/** The most deltas in the chains of one recovery point. Resolving the point keeps two chunks of each in memory: 48 MiB. */
 export const DELTAS_MAX = 96
-/** The size of one delta. More changes than that are hashed at once, and held in place. */
+/** The largest delta. Larger changes are hashed at once, and held in place. */
 export const DELTA_BYTES_MAX = 1024 ** 3
-/** The extents of one delta: enough for DELTA_BYTES_MAX in single blocks. They take 16 MiB of memory. */
+/** The most extents of one delta: enough for DELTA_BYTES_MAX in single blocks. They take 16 MiB of memory. */
 export const DELTA_EXTENTS_MAX = 262_144
-/** Holders that one rule names. Each downloads the points from the VM's host. */
+/** The most replica holders that one protection rule names. Each downloads the recovery points from the VM's host. */
 export const REPLICA_TARGETS_MAX = 4
-/** Of one VM at one holder, which then refuses more. Half of what can be listed. */
+/** The most replicas of one VM that a holder accepts, which is half of POINTS_LISTED_MAX. */
 export const REPLICAS_KEPT_MAX = 32_768
-/** A place of backups that answers no request for this long is reported. A disk that sleeps wakes up sooner. */
+/** A backup repository that answers no request for this long is reported. A disk that sleeps wakes up sooner. */
 export const PLACE_SILENT_MS = 30_000
-/** For how long a holder delays its answer to an offer, so that the host learns at once when the point is stored. */
+/**
+ * How long a replica's holder may delay its answer to an offer, so that the VM's host learns at once when the recovery
+ * point is stored.
+ */
 export const REPLICA_ANSWER_MS = 5_000
-/** Why a VM is not protected as its rule says. Gossip carries it for each such VM. */
+/** The longest text that explains why a VM is not protected as its rule says. Gossip carries it for each such VM. */
 export const UNPROTECTED_WHY_MAX = 120
 
 // Synchronous copies and failover -----------------------------------------------------------------------------------
 
-/** Between two renewals of a lease. A peer that is back from a crash within 5 s renews it in time. */
+/** The interval between two renewals of a lease. A peer that is back from a crash within 5 s renews it in time. */
 export const LEASE_RENEW_MS = 1_000
 /** The keeper freezes an armed guest this long after the last confirmed renewal was sent. */
 export const LEASE_MS = 8_000
-/** Without a confirmation for this long the host disarms the VM. The rest of the lease is for an election and a commit. */
+/**
+ * Without a confirmed lease renewal for this long the host disarms the VM. The rest of the lease is for an election and
+ * a commit.
+ */
 export const LEASE_DISARM_MS = 4_000
 assert(LEASE_DISARM_MS + PROPOSE_MS < LEASE_MS)
-/** The standby takes a VM this long after it last confirmed a renewal. That covers clocks that drift by 10 % each, and a second more. */
+/**
+ * The standby takes a VM over this long after it last confirmed a renewal. That covers clocks that drift by 10 % each,
+ * and a second more.
+ */
 export const TAKE_MS = 11_000
 assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
-/** For how long the site's group must have had a leader before a take: a host that returns with the majority can disarm first. */
+/**
+ * For how long the site's group must have had a leader before a takeover, so that a host that returns with the majority
+ * can disarm first.
+ */
 export const TAKE_LED_MS = 3_000
 /** For how long all conditions must hold before a VM is armed, so that a flapping link does not fill the log. */
 export const ARM_AFTER_MS = 3_000
-/** A copy that is behind, or a VM that is not armed, is a problem after this long. After a start or a move both pass sooner. */
+/**
+ * A copy that is behind, or a VM that is not armed, is a problem after this long. After a start or a move both
+ * conditions normally end sooner.
+ */
 export const COPY_FAULT_MS = 10_000
 /** How long a peer that stops waits until its VMs are disarmed. */
 export const DISARM_STOP_MS = 5_000
-/** For how long `status` tells of a takeover: one at night is still there the next day. */
+/** How long `status` reports a takeover, so that a takeover at night is still shown the next day. */
 export const TAKEOVER_NOTICE_MS = 86_400_000
 /** A standby that is away or fails for this long is replaced, if another host can serve. A reboot takes less. */
 export const STANDBY_AWAY_MS = 300_000
-/** For how long a standby delays its answer while it makes a copy, so that the VM's host learns at once when it is open. */
+/**
+ * For how long a standby delays its answer while it makes a copy, so that the VM's host learns at once when the copy is
+ * open.
+ */
 export const COPY_OPEN_MS = 5_000
 
 // Journal --------------------------------------------------------------------------------------------------------
 
-/** Entries that wait for the disk; beyond it the oldest are dropped and counted. */
+/** The most journal entries that wait for the disk. Beyond that the oldest are dropped and counted. */
 export const JOURNAL_QUEUE_MAX = 512
-/** Entries of one answer. */
+/** The most journal entries in one answer. */
 export const JOURNAL_TAIL_MAX = 1_024
-/** Entries that are looked at for one answer: a second on a small host. */
+/** The most journal entries that are scanned for one answer, which takes a second on a small host. */
 export const JOURNAL_SCAN_MAX = 16_384
-/** Characters of an entry's parameters together: a reason, and some names and ids. */
+/** The most characters of all parameters of a journal entry, enough for a reason and some names and ids. */
 export const JOURNAL_PARAMS_LENGTH_MAX = 1_000
-/** Starts of the peer whose journals are kept. */
+/** The number of a peer's runs whose journals are kept. */
 export const JOURNAL_BOOTS_KEPT = 64
-/** Entries of one start: 6 MB, or a month of the busiest hosts. */
+/** The most journal entries from one run of a peer: 6 MB, or a month on the busiest hosts. */
 export const JOURNAL_ENTRIES_MAX = 16_384
-/** Older entries are dropped when there are newer ones: two quarters, for a yearly review of the first. */
+/**
+ * The age at which journal entries are dropped if there are newer entries. It is two quarters, so that the first can
+ * still be reviewed.
+ */
 export const JOURNAL_AGE_MS_MAX = 180 * 86_400_000
-/** Entries of one start of another peer in a copy, 2 MB, and how many starts. Its own journal has more. */
+/**
+ * The most entries (2 MB) that a journal copy keeps from one run of another peer, for up to JOURNAL_COPY_BOOTS_MAX
+ * runs. That peer's own journal has more.
+ */
 export const JOURNAL_COPY_ENTRIES_MAX = 4_096
 export const JOURNAL_COPY_BOOTS_MAX = 8
-/** Other peers whose journals one peer keeps. Beyond it the copy that has been without news for longest is dropped. */
+/** The most peers whose journals one peer keeps copies of. Beyond that the least recently updated copy is dropped. */
 export const JOURNALS_KEPT_MAX = 64
-/** Older copies that are kept of peers whose journal was replaced: of one peer, and of all. The oldest ones stay. */
+/**
+ * The most old copies that are kept for one peer whose journal was replaced. JOURNALS_REPLACED_MAX is the limit for all
+ * peers. The oldest copies stay.
+ */
 export const JOURNAL_REPLACED_MAX = 2
 export const JOURNALS_REPLACED_MAX = 16
-/** Peers of its site that keep the journal of a peer: all, in most sites. */
+/** The most peers of the same site that keep a copy of a peer's journal. In most sites that is all peers. */
 export const JOURNAL_HOLDERS_MAX = 8
-/** Entries with their proofs in one message. A single larger entry is sent alone. */
+/** The most bytes of journal entries with their proofs in one message. A single larger entry is sent alone. */
 export const JOURNAL_PAGE_BYTES = 16 * 1024
 export const JOURNAL_PAGE_BYTES_MAX = 64 * 1024
-/** To one keeper: 3 % of an uplink of 5 Mbit/s, while there is anything to send. */
+/**
+ * The rate at which a journal is sent to one peer that keeps a copy: 3 % of a 5 Mbit/s uplink, while there is anything
+ * to send.
+ */
 export const JOURNAL_COPY_BYTES_PER_S = 16 * 1024
-/** Other peers that are asked for one list of events: one for each site. With --site or --peer it reaches the others. */
+/** The most peers that are asked for one list of events, one for each site. --site and --peer reach the remaining peers. */
 export const EVENT_SOURCES_MAX = 16
-/** Newest events that a peer keeps in memory for those who follow them; a follower that was away longer reads the journal. */
+/**
+ * The number of recent events that a peer keeps in memory for subscribers. A subscriber that has missed more reads the
+ * journal.
+ */
 export const RECENT_EVENTS_MAX = 1_024
-/** Journals in which a follower of events has a position of its own: together 10 KB, and a header of a request may have 16. */
+/**
+ * The most journals for which an event subscriber's cursor has its own position. They take 10 KB, and the header of a
+ * request may have 16 KB.
+ */
 export const POSITIONS_MAX = 448
-/** Entries that a follower gets at once of a journal on disk, and events that another peer is sent at once, of 4 KB at most each. */
+/**
+ * The most entries that an event subscriber gets at once from a journal on disk. NEWS_SENT_MAX is the most events that
+ * another peer is sent at once, each of up to 4 KB.
+ */
 export const NEWS_ENTRIES_MAX = 512
 export const NEWS_SENT_MAX = 50
-/** Programs that follow the events of one peer at its status endpoint: a few browsers for each operator. */
+/** The most programs that follow the events of one peer at its status endpoint: a few browsers for each operator. */
 export const EVENT_FOLLOWERS_MAX = 32
-/** Events that wait for a follower that reads slowly. Then it is disconnected, and resumes where it was. */
+/**
+ * The most events that wait for a slow subscriber. Beyond that the subscriber is disconnected, and resumes at its
+ * position.
+ */
 export const FOLLOWER_EVENTS_MAX = 2_048
 assert(RECENT_EVENTS_MAX < FOLLOWER_EVENTS_MAX)
 
 // Observation ----------------------------------------------------------------------------------------------------
 
-/** Between samples that a host publishes to its site. */
+/** The interval between the telemetry samples that a host publishes to its site. */
 export const SAMPLE_MS = 5_000
-/** Between digests that a site publishes to the mesh while nothing changes, in a mesh of up to some 30 sites. */
+/**
+ * The interval between the digests that a site publishes to the mesh while nothing changes, in a mesh of up to some 30
+ * sites.
+ */
 export const DIGEST_MS = 10_000
 /**
- * What a peer receives of the digests of all sites together: 0.6 % of a link of 5 Mbit/s. In a larger mesh each site publishes less often:
- * every minute with 160 sites, every 12 minutes with 2,048.
+ * The rate at which a peer receives the digests of all sites together: 0.6 % of a link of 5 Mbit/s. In a larger mesh
+ * each site publishes less often: every minute with 160 sites, every 12 minutes with 2,048.
  */
 export const DIGEST_BYTES_PER_S = 4_000
-/** However large the mesh and the digest are: until then a peer that missed a change may show the state before it. */
+/**
+ * The longest interval between digests, however large the mesh and the digest are. A peer that missed a change may show
+ * the old state for this long.
+ */
 export const DIGEST_MS_MAX = 900_000
-/** Digests that a site may publish ahead of that pace when its VMs change. */
+/** The most digests that a site may publish ahead of its rate limit when its VMs change. */
 export const DIGESTS_AHEAD_MAX = 8
-/** An older value is marked stale wherever it is shown; a digest when three in a row are missing, if that takes longer. */
+/**
+ * The age at which a value is marked stale wherever it is shown. A digest is stale only when three in a row are
+ * missing, if that takes longer.
+ */
 export const STALE_MS = 30_000
 assert(DIGEST_MS * 2 < STALE_MS)
-/** Least time between samples when something changes. */
+/** The shortest interval between a host's samples when something changes. */
 export const HURRY_MS = 500
-/** The same for digests, which go to every peer of the mesh: 40 KB from a site of 200 VMs. */
+/**
+ * The shortest interval between a site's digests when something changes. A digest goes to every peer of the mesh, and
+ * takes 40 KB for 200 VMs.
+ */
 export const HURRY_DIGEST_MS = 2_000
-/** VMs that a sample names, at 250 bytes each. */
+/** The most VMs that a host's sample names, at 250 bytes each. */
 export const SAMPLE_VMS_MAX = 128
-/** Links to other sites that a site's digest describes, the busiest first: 400 bytes, which go to every peer of the mesh. */
+/**
+ * The most links to other sites that a site's digest describes, the busiest first: 400 bytes, which go to every peer of
+ * the mesh.
+ */
 export const SITE_LINKS_MAX = 8
-/** In a mesh of more sites, digests leave out links without traffic: a peer is connected with 64 others, whatever they are. */
+/**
+ * In a mesh with more sites than this, digests leave out links without traffic, because a peer is then connected to an
+ * arbitrary 64 peers.
+ */
 export const IDLE_LINKS_SITES_MAX = 64
-/** Between requests for digests that are overdue, which a peer missed while it was stopped or cut off. */
+/** The interval between requests for digests that are overdue, which a peer missed while it was stopped or cut off. */
 export const MISSED_DIGESTS_MS = 15_000
-/** Digests of one answer: 40 KB, or 0.1 s at 5 Mbit/s, from sites of one host. */
+/** The most missed digests in one answer. For sites with one host they take 40 KB, or 0.1 s at 5 Mbit/s. */
 export const MISSED_DIGESTS_MAX = 128
-/** Days of which a peer publishes how full its disk was. */
+/** The number of days for which a peer publishes how full its disk was. */
 export const TREND_DAYS = 15
-/** Jobs that a sample names, at 1 KiB each. */
+/** The most jobs that a host's sample names, at 1 KiB each. */
 export const SAMPLE_JOBS_MAX = 24
 export const JOB_TEXT_MAX = 2_048
-/** After this silence, a publisher may have restarted with an earlier clock: its next message counts as new. */
+/**
+ * A publisher that was silent for this long may have restarted with an earlier clock, so its next message counts as
+ * new.
+ */
 export const SILENCE_MS = 60_000
 assert(STALE_MS < SILENCE_MS)
 
 // Membership (SWIM) ----------------------------------------------------------------------------------------------
 
-/** The protocol period: one peer is probed in each. */
+/** SWIM's protocol period. One peer is probed in each period. */
 export const PROBE_MS = 1_000
-/** A direct acknowledgement: a round trip of 300 ms, and one repeated packet. */
+/** The timeout of a direct ping, which allows a round trip of 300 ms and one retransmission. */
 export const PING_MS = 600
-/** A whole probe, with its indirect pings. Probes may overlap. */
+/** The timeout of a whole probe, with its indirect pings. Probes may overlap. */
 export const PROBE_SPAN_MS = 2_000
 assert(PING_MS * 2 < PROBE_SPAN_MS)
-/** Peers that are asked for an indirect ping. */
+/** The number of peers that are asked for an indirect ping. */
 export const PROBE_RELAYS = 3
-/** In progress at once. */
+/** The most probes in progress at once. */
 export const PROBES_MAX = 16
-/** Indirect pings in progress for other peers. */
+/** The most indirect pings in progress for other peers. */
 export const PROBES_FOR_OTHERS_MAX = 64
-/** Between gossip rounds while there are updates: 50 peers know one within 2 s. */
+/** The interval between gossip rounds while there are updates. An update reaches 50 peers within 2 s. */
 export const RUMOUR_MS = 300
-/** Peers that each round reaches. */
+/** The number of peers to which each gossip round is sent. */
 export const RUMOUR_PEERS = 3
-/** Peers that watch one peer closely: enough for two independent confirmations. */
+/** The number of peers that probe one peer often, enough for two independent confirmations. */
 export const WATCHERS = 5
 /** Lifeguard's local health multiplier: timeouts grow up to eight times. */
 export const HEALTH_MAX = 7
 /** An event loop that is this late may have missed acknowledgements. */
 export const LOOP_DELAY_MS = 200
-/** A suspicion lasts so many periods, times log10 of the size of the mesh. */
+/** A suspicion lasts this many protocol periods, times log10 of the size of the mesh. */
 export const SUSPICION_PERIODS = 4
-/** And up to so many times longer while no other peer confirms it. */
+/** A suspicion lasts up to this many times longer while no other peer confirms it. */
 export const SUSPICION_STRETCH_MAX = 6
-/** Independent confirmations that reduce a suspicion to its shortest time. */
+/** The number of independent confirmations that reduce a suspicion to its shortest time. */
 export const CONFIRMATIONS_MAX = 2
 assert(CONFIRMATIONS_MAX < WATCHERS)
-/** Before an unreachable peer is shown as lost: longer than a reboot. */
+/** The time after which an unreachable peer is shown as lost. It is longer than a reboot. */
 export const LOST_MS = 3_600_000
-/** Member updates in one message: they fit in one packet. */
+/** The most member updates in one message, so that they fit in one packet. */
 export const NEWS_MAX = 8
-/** Packed updates in one message: all of 2,048 peers come along within seconds, at 70 KB/s. */
+/** The most packed member updates in one message. Updates about 2,048 peers then arrive within seconds, at 70 KB/s. */
 export const PACKED_NEWS_MAX = 448
 export const MEMBERSHIP_BYTES_MAX = 8 * 1024
 
 // Guests ---------------------------------------------------------------------------------------------------------
 
-/** Data of one frame of a console, a screen or a command in a guest. */
+/** The most data in one frame of a console, a screen or a command in a guest. */
 export const GUEST_DATA_BYTES_MAX = 16 * 1024
-/** In flight each way: 13 Mbit/s at a round trip of 80 ms. Raft messages wait behind it for 50 ms at 20 Mbit/s. */
+/**
+ * The most data in flight in each direction of a guest session, which gives 13 Mbit/s at a round trip of 80 ms. Raft
+ * messages wait behind it for 50 ms at 20 Mbit/s.
+ */
 export const GUEST_WINDOW_BYTES = 128 * 1024
-/** Between the answer that has a ticket and the channel that uses it: a dial, and a lost packet. */
+/** How long the ticket for a guest session is valid. The time covers a dial and a lost packet. */
 export const GUEST_TICKET_MS = 15_000
-/** Tickets of one host that are not used yet. */
+/** The most unused tickets for guest sessions on one host. */
 export const GUEST_TICKETS_MAX = 256
-/** Consoles, screens and commands that are open on one host. */
+/** The most consoles, screens and commands that are open on one host. */
 export const GUEST_CHANNELS_MAX = 256
-/** Connections of one `vm forward`. Each is a stream, and some must be left for consoles. */
+/** The most connections of one `vm forward`. Each takes a stream, and some streams must be left for consoles. */
 export const GUEST_FORWARDS_MAX = 48
 assert(GUEST_FORWARDS_MAX < INBOUND_STREAMS_MAX)
-/** For a guest to accept a connection from its host. QEMU repeats a lost SYN after 6 s. */
+/** The timeout for a guest to accept a connection from its host. QEMU repeats a lost SYN after 6 s. */
 export const GUEST_DIAL_MS = 8_000
-/** Output of a console that its host keeps in memory while somebody watches. */
+/** The amount of console output that a host keeps in memory while somebody watches. */
 export const CONSOLE_KEPT_BYTES = 256 * 1024
-/** Standard input of a command in a guest, which its agent takes as a whole. */
+/** The largest standard input of a command in a guest. The guest agent takes the input as a whole. */
 export const EXEC_INPUT_BYTES_MAX = 1024 * 1024
-/** The end of a VM's serial log that goes with it to another host: about 1,000 lines. */
+/** The amount from the end of a VM's serial log that moves with the VM to another host, about 1,000 lines. */
 export const GUEST_LOG_CARRIED_BYTES_MAX = 64 * 1024
-/** VMs that have left a host, of which it still has the end of the log: the next host asks for it. A few KiB each. */
+/**
+ * The most departed VMs for which a host keeps the end of the serial log, which the next host asks for. Each takes a
+ * few KiB.
+ */
 export const GUEST_LOGS_LEFT_MAX = 256
 
 // Guests that move while they run ----------------------------------------------------------------------------------
 
-/** Earlier versions of pages, at either end: a page sent again costs 100 bytes. Covers what a server keeps writing to. */
+/**
+ * The size of the cache of earlier page versions at each end of a live move, with which resending a page costs 100
+ * bytes. It covers the memory that a server keeps writing to.
+ */
 export const MIGRATION_STREAM_VERSIONS_BYTES_MAX = 128 * 1024 ** 2
 /**
- * Of these versions, compressed, what a peer keeps for an hour after a move: the way back sends only what has changed. About the size of one
- * transfer. The source can afford it, because the guest's memory is free after the move.
+ * The most compressed guest pages that a peer keeps for an hour after a move, so that a move back sends only what has
+ * changed. This is about the size of one transfer. The source can afford it, because the guest's memory is free after
+ * the move.
  */
 export const KNOWN_MEMORY_BYTES_MAX = 64 * 1024 ** 2
 export const KNOWN_MEMORY_MS = 3_600_000
-/** Sent and not used: the last pages of a guest that is paused wait behind it. Fills 10 Gbit/s for 25 ms. */
+/**
+ * The most bytes of a migration stream that are sent but not yet applied. The last pages of a paused guest wait behind
+ * them. They fill 10 Gbit/s for 25 ms.
+ */
 export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
-/** Less would stop and go on hosts that are busy: a tenth of a second at 5 Mbit/s. */
+/**
+ * The smallest window of a migration stream, a tenth of a second at 5 Mbit/s. A smaller window would stall on busy
+ * hosts.
+ */
 export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
-/** Signers of a host: a team, its pipeline, and keys that are being replaced. The mesh's log has them for each peer. */
+/**
+ * The most signers of a host, enough for a team, its pipeline, and keys that are being replaced. The mesh's log has
+ * them for each peer.
+ */
 export const SIGNERS_MAX = 16
-/** For so long a key that a host no longer names can still remove it: a thief names another one, and its owner notices within weeks. */
+/**
+ * How long a former signer of a host can still remove that host. A thief replaces the signers, and the owner notices
+ * within weeks.
+ */
 export const FORMER_SIGNERS_MS = 30 * 86_400_000
-/** Other sites at which a limited one has a role. One that needs more should be trusted. */
+/** The most other sites at which a limited site has a role. A site that needs more should be trusted. */
 export const SITE_GRANTS_MAX = 64
-/** Images and points that a host has offered to other sites, which may fetch them. The oldest is forgotten first: 2 MiB. */
+/**
+ * The most offers of images and recovery points that a host remembers, so that other sites may fetch them. They take 2
+ * MiB, and the oldest is forgotten first.
+ */
 export const OFFERS_MAX = 16_384
-/** From a refusal until the signed request: ssh-agent may ask its user, and links may be slow. */
+/**
+ * How long the challenge in a refusal is valid for the signed request. ssh-agent may ask its user, and links may be
+ * slow.
+ */
 export const CHALLENGE_MS = 120_000
-/** Signatures that a host remembers until they expire: several operators who follow logs sign a few requests a second. */
+/**
+ * The most signatures that a host remembers until they expire. Several operators who follow logs sign a few requests a
+ * second.
+ */
 export const SIGNATURES_KEPT_MAX = 2_048
-/** For a signed move or recovery to get going, and for its checks. A move may wait a day for its window. */
+/**
+ * How long a signed move or recovery stays authorized to start and to run its checks. A move may wait a day for its
+ * window.
+ */
 export const INVITATION_MS = 48 * 3_600_000
 /** The largest part of a test of a link's speed. */
 export const SPEED_TEST_BYTES = 16 * 1024 ** 2
-/** A part of that test ends after this time. TCP needs half of it to fill a link with a round trip of 100 ms. */
+/** A part of a link's speed test ends after this time. TCP needs half of it to fill a link with a round trip of 100 ms. */
 export const SPEED_TEST_MS = 2_500
-/** Between signs of life of a destination. */
+/** The interval between the heartbeats of a migration stream's destination. */
 export const MIGRATION_STREAM_BEAT_MS = 1_000
-/** Without one the source opens another channel: a link that is cut shows sooner than by TCP. */
+/** After this long without a heartbeat the source opens another channel. That detects a cut link sooner than TCP does. */
 export const MIGRATION_STREAM_SILENCE_MS = 4_000
 assert(MIGRATION_STREAM_BEAT_MS * 3 < MIGRATION_STREAM_SILENCE_MS)
-/** Between attempts to open a channel; doubles each time. */
+/** The first delay between attempts to open the channel of a migration stream. The delay doubles each time. */
 export const MIGRATION_STREAM_AGAIN_MS_MIN = 100
 export const MIGRATION_STREAM_AGAIN_MS_MAX = 2_000
-/** Ended migration streams that a destination remembers, for a source that has not heard of it. */
+/** The most ended migration streams that a destination remembers, for a source that has not heard of their end. */
 export const MIGRATION_STREAMS_KEPT = 64

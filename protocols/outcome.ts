@@ -16,12 +16,15 @@ export function refuse(failure: Failure): never {
   throw new GodwitError(failure)
 }
 
-/** For a check that returns its objection, or undefined. */
+/** Throws the failure that a check has returned, if there is one. */
 export function refuseIf(failure: Failure | undefined): void {
   if (failure !== undefined) refuse(failure)
 }
 
-/** @throws GodwitError with the failure. In a handler of an operation that becomes the answer. */
+/**
+ * Returns the value of an outcome.
+ * @throws GodwitError with the outcome's failure. In the handler of an operation, that failure becomes the answer.
+ */
 export function must<T>(outcome: Outcome<T>): T {
   if (outcome.ok) return outcome.value
   throw new GodwitError(outcome.failure)

@@ -1,6 +1,7 @@
 /**
- * A pair: the host of a VM, and the *standby* that holds a synchronous copy of its disks (docs/internals/design.md, Failover). The VM's host is the
- * only writer of a pair's terms. It numbers them, writes them to its own disk, and then proposes them to the site's log.
+ * A pair: the host of a VM, and the *standby* that holds a synchronous copy of its disks (docs/internals/design.md,
+ * Failover). The VM's host is the only writer of a pair's *terms*, the record of its standby and state. It numbers
+ * them, writes them to its own disk, and then proposes them to the site's log.
  *
  *   behind ──the copy has caught up──▶ synced ──a takeover is possible──▶ armed
  *      ◀─────── the copy fails ────────   ◀────────── no longer ──────────
@@ -13,19 +14,22 @@ const pairNumber = integer(0, 2 ** 48)
 export const siteGeneration = integer(0, 2 ** 40)
 
 export const PAIR_TERMS = {
-  /** Of the VM. Under a later epoch the copy is behind, whatever these terms say. */
+  /** The VM's epoch. Under a later epoch the copy counts as behind, whatever `state` says. */
   epoch,
-  /** Terms with a higher number replace these, so a late proposal is void. */
+  /** The version of this record. A higher number replaces it, so a late proposal has no effect. */
   n: pairNumber,
   state: oneOf('behind', 'synced', 'armed'),
   standby: optional(peerId),
-  /** Names the copy that the standby has, or is to make. */
+  /** The id of the synchronous copy that the standby has, or is to make. */
   copy: optional(ulid),
-  /** The VM's memory and CPUs are reserved at the standby. Its disks always are. */
+  /** Whether the VM's memory and CPUs are reserved at the standby. Its disk space always is. */
   reserves: boolean,
 }
 
-/** In the site's log. `generation`: of that log when the terms were set. No take follows from terms of another one. */
+/**
+ * A pair as the site's log stores it. `generation` is the log's generation when the record was set. A record of another
+ * generation allows no takeover.
+ */
 export const pair = record({ ...PAIR_TERMS, generation: siteGeneration })
 export type Pair = Of<typeof pair>
 
@@ -39,5 +43,5 @@ export type Pair = Of<typeof pair>
  */
 export const COPY_STATES = ['out-of-sync', 'armed', 'in-sync', 'disarming', 'catching-up', 'off'] as const
 
-/** Names one time for which a VM was armed. */
+/** Identifies one period during which a VM was armed. */
 export const ARMING = { epoch, n: pairNumber }

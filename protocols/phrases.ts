@@ -1,10 +1,10 @@
 /**
- * Reasons that replicated state, a log or a kept answer holds. There they are data, and must be the same on every member: a code
- * with parameters, whose sentence is made where it is shown (`spelled`).
+ * Phrases are the reasons that replicated state, a log or a cached answer holds. They must be the same on every member,
+ * so each is a code with parameters, whose sentence is made where it is shown (`spelled`).
  *
- * The first sentence of a row is the one that the first release stored. Groups below feature level CODED_REFUSALS still store it
- * (node/state/refusals.ts), so it never changes. To change what people read, add or change the second sentence. A new code needs
- * a feature level (features.ts).
+ * The first sentence of a row is the one that the first release stored. Groups below feature level CODED_REFUSALS still
+ * store it (node/state/refusals.ts), so it never changes. To change what people read, add or change the second
+ * sentence. A new code needs a feature level (features.ts).
  */
 type Row<P> = readonly [stored: (params: P) => string, shown?: (params: P) => string]
 type Named = { readonly name: string }
@@ -16,7 +16,7 @@ type Label = { readonly key: string; readonly value: string }
 const row = <P = object>(...sentences: Row<P>): Row<P> => sentences
 
 const ROWS = {
-  // STALE: expected and found
+  // Phrases for STALE: what has changed, and its expected and found values
   none: row(() => 'none'),
   mesh: row(() => 'mesh'),
   'new-one': row(() => 'a new one'),
@@ -28,7 +28,7 @@ const ROWS = {
   'wanted-state-of': row<Named>(({ name }) => `wanted state of ${name}`),
   'generation-of': row<Named>(({ name }) => `generation of ${name}`),
   'generation-of-offer': row<Named>(({ name }) => `generation of the offer of ${name}`),
-  // RATE_LIMITED: too many of these
+  // Phrases for RATE_LIMITED: the things of which there are too many
   'join-tokens': row(() => 'join tokens'),
   operators: row(() => 'operators'),
   'viewer-tokens': row(() => 'tokens of viewers'),
@@ -40,7 +40,7 @@ const ROWS = {
   'tied-vms': row(() => 'VMs with rules by site'),
   'labels-of-host': row(() => 'labels of a host'),
   'vms-of-site': row(() => 'VMs of one site'),
-  // ILLEGAL_STATE: what is, and cannot become
+  // Phrases for ILLEGAL_STATE: the current state, and the state that cannot be reached
   'last-peer': row(() => 'the last peer of the mesh'),
   removed: row(() => 'removed'),
   'peer-of-mesh': row(() => 'a peer of this mesh'),
@@ -73,7 +73,7 @@ const ROWS = {
     () => 'is unreachable',
   ),
   'no-hypervisor': row(() => 'cannot run guests: it has no hypervisor'),
-  // Sent by earlier versions only.
+  // Only earlier versions send this phrase.
   'driver-not-known': row(() => 'has yet to find out by what it runs guests'),
   'other-driver': row<{ readonly driver: string; readonly wanted: string }>(
     ({ driver, wanted }) => `runs guests by ${driver}, not by ${wanted}`,
@@ -95,7 +95,7 @@ const ROWS = {
   'no-v2': row(
     () => 'has a CPU below x86-64-v2, the default of machine layout 2: name another with --cpu-model',
   ),
-  // `best`: the highest level that it has.
+  // `best` is the highest CPU level that the host supports.
   'no-cpu-level': row<{ readonly level: string; readonly best: string }>(
     ({ level, best }) => `has a CPU below ${level}: it can give ${best}`,
   ),
@@ -108,7 +108,7 @@ const ROWS = {
   'few-address-bits': row<{ readonly wanted: number; readonly has: number }>(
     ({ has, wanted }) => `has a CPU with ${has} address bits, and the memory of the VM needs ${wanted}`,
   ),
-  // `has`: the names of its bridges.
+  // `has` lists the names of the host's bridges.
   'no-bridge': row<Named & { readonly has: string }>(
     ({ name }) => `has no bridge ${name}`,
     ({ name, has }) => `has no bridge ${name}, ${has ? `only ${has}` : 'and no other'}`,
@@ -150,7 +150,7 @@ type Rows = typeof ROWS
 export type Phrase = {
   [K in keyof Rows]: { readonly say: K } & (Rows[K] extends Row<infer P> ? P : never)
 }[keyof Rows]
-/** Free text comes from a person, or from a program on the host. */
+/** A reason as a phrase, or as free text from a person or from a program on the host. */
 export type Words = string | Phrase
 
 /** A value with text in place of phrases. */
@@ -165,7 +165,10 @@ export type Spelled<T> = T extends Phrase
 const isPhrase = (value: object): value is Phrase =>
   'say' in value && typeof value.say === 'string' && Object.hasOwn(ROWS, value.say)
 
-/** Replaces the phrases in a value by text. `stored`: the text of the first release, for groups that store no codes. */
+/**
+ * Replaces the phrases in a value by text. With `stored` it uses the text of the first release, for groups that store
+ * no codes.
+ */
 export function spelled<T>(value: T, stored = false): Spelled<T> {
   return spell(value, stored) as Spelled<T>
 }
@@ -181,7 +184,7 @@ function spell(value: unknown, stored: boolean): unknown {
     ])
     return (stored ? released : shown)(Object.fromEntries(texts) as Phrase)
   }
-  // The code of a newer version is readable, too.
+  // An unknown code of a newer version is shown as its own words, with spaces for the hyphens.
   if ('say' in value && typeof value.say === 'string') return value.say.replaceAll('-', ' ')
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, spell(each, stored)]))
 }

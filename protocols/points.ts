@@ -24,7 +24,10 @@ import { boolean, integer, list, matching, type Of, oneOf, optional, record, sin
 import { issuedAddresses } from './networks.ts'
 import { diskRevision } from './fleets.ts'
 
-/** Each is stored as an image: small files of a VM (node/features/points/host/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
+/**
+ * The data of a recovery point besides its disks, each stored as an image: small files of a VM
+ * (node/features/points/host/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts).
+ */
 const ATTACHMENTS = {
   variables: optional(diskImage),
   userData: optional(diskImage),
@@ -33,8 +36,10 @@ const ATTACHMENTS = {
 
 export const SNAPSHOT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
 const spec = text(SPEC_BYTES_MAX)
-/** The snapshots from which a state descends, the nearest first. Its parent is the first of them that still exists. Empty: it
- * descends from the last point of an earlier epoch, which another host may hold. */
+/**
+ * The snapshots from which a state descends, the nearest first. The state's parent is the first of them that still
+ * exists. With an empty list the state descends from the last point of an earlier epoch, which another host may hold.
+ */
 const lineage = list(ulid, POINT_LINEAGE_MAX)
 
 /** The deltas that lead from the point `after` to a later one. A disk without a delta has its image in the later point. */
@@ -50,40 +55,50 @@ export type Step = Of<typeof step>
 export const point = record({
   id: ulid,
   vm: vmId,
-  /** Of the VM at that time. */
+  /** The name that the VM had when the point was made. */
   name,
   epoch,
   number: integer(0, 2 ** 48),
   atMs: integer(0, 2 ** 48),
-  /** Why it was made, for people. A text, so that later versions may add causes to those of `Cause`. */
+  /** Why the point was made, for display. It is a text, so that later versions may add causes to those of `Cause`. */
   cause: text(32),
-  /** A point with this name is a snapshot. */
+  /** The name of the snapshot. A recovery point is a snapshot if it has this field. */
   snapshot: optional(matching(SNAPSHOT_NAME, 'the name of a snapshot')),
   description: optional(text(POINT_DESCRIPTION_MAX)),
   lineage,
-  /** `running`: its disks are as after a power cut. */
+  /** The guest's state when the point was made. With `running` the disks are only crash-consistent. */
   guest: oneOf('off', 'running', 'frozen'),
   spec,
   disks: diskState,
   ...ATTACHMENTS,
-  /** What ran the guest, if the point has its memory. */
+  /** The hypervisor that ran the guest, if the point includes the guest's memory. */
   engine: optional(engine),
-  /** For the recovery of a lost site, after which it is the same VM. */
+  /** The VM's network addresses, which it keeps when it is recovered from a lost site. */
   addresses: optional(issuedAddresses),
-  /** Only a VM of a fleet has one. */
+  /** The fleet revision of the disks. Only a fleet's VM has one. */
   revision: optional(diskRevision),
   /**
    * By slot, the image of a disk followed by the deltas on it, or an empty list. A disk with such a chain has the id of its last delta in
    * `disks`, because its own id is not known yet.
    */
   chains: optional(list(list(diskImage, DELTAS_MAX + 1), DISKS_MAX)),
-  /** The VM's host keeps this for the holders of replicas, also when the point is resolved. */
+  /**
+   * The deltas since an earlier point. The VM's host keeps them for the holders of replicas, even after the point is
+   * resolved.
+   */
   step: optional(step),
 })
 export type Point = Of<typeof point>
-/** Where a point stands among those of its VM. */
+/** The position of a recovery point among the points of its VM. */
 export const pointPlace = record({ vm: vmId, epoch, number: integer(0, 2 ** 48), lineage })
-/** `pair`: a synchronous copy was made from it. `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
+/**
+ * Why a recovery point was made. The less obvious causes are:
+ *
+ * - `pair`: a synchronous copy was made from the point.
+ * - `restore`: the state to which a VM was restored, or from which it was created.
+ * - `replaced`: the state that a restore has replaced.
+ * - `move`, `kept`: the disks that a host has kept when the VM left it.
+ */
 export type Cause =
   | 'backup'
   | 'snapshot'
@@ -97,10 +112,16 @@ export type Cause =
   | 'kept'
   | 'update'
 
-/** `lease`: by itself, with every flushed write. `copy`, `point`: by force, from a synchronous copy or a recovery point. */
+/**
+ * How a VM was taken over. `lease` is automatic, and keeps every flushed write. `copy` and `point` are forced, from a
+ * synchronous copy or a recovery point.
+ */
 export const TAKEOVER_KINDS = ['point', 'copy', 'lease'] as const
 
-/** For operators. `from`: the name of the lost host. `stateMs`: the time of the state from which the VM goes on. */
+/**
+ * Describes a takeover for operators. `from` is the name of the lost host, and `stateMs` the time of the state from
+ * which the VM continues.
+ */
 const takeover = record({
   from: text(128, 0),
   how: oneOf(...TAKEOVER_KINDS),
@@ -109,18 +130,21 @@ const takeover = record({
 })
 
 /**
- * In the record and the grant of a VM whose disks are to be made from a point. Disks that were made for another `id` are stale, also when
- * they were made from the same images. A move to another host ends it.
+ * Says in a VM's record and grant that its disks are to be made from a recovery point. Disks that were made for another
+ * `id` are stale, also when they were made from the same images. A move to another host removes the origin.
  */
 export const origin = record({
   id: ulid,
   lineage,
   ...ATTACHMENTS,
-  /** What the VM had before, for the point that its earlier disks become. */
+  /** The VM's previous epoch and spec, for the recovery point that is made from its replaced disks. */
   replaced: optional(record({ epoch, spec })),
-  /** The disks are those of the synchronous copy with this id, which has more than the point that it was made from. */
+  /**
+   * Whether the disks are the synchronous copy with this `id`, which has newer data than the point that it was made
+   * from.
+   */
   isCopy: since(PAIRS, optional(boolean)),
-  /** The VM was taken from a lost host. */
+  /** The details of the takeover, if the VM was taken over from a lost host. */
   takeover: since(PAIRS, optional(takeover)),
 })
 export type Origin = Of<typeof origin>
@@ -130,7 +154,7 @@ type Attached = Pick<Point, keyof typeof ATTACHMENTS>
 export const attachedTo = (from: Attached): Attached =>
   Object.fromEntries(Object.entries(from).filter(([key, image]) => key in ATTACHMENTS && image !== undefined))
 
-/** For a guest that is to boot. */
+/** Removes the saved memory, so that the guest boots instead of resuming. */
 export function withoutMemory<T extends Attached>(from: T): Omit<T, 'memory'> {
   return Object.fromEntries(Object.entries(from).filter(([key]) => key !== 'memory')) as T
 }
@@ -139,7 +163,7 @@ export function withoutDeltas({ chains: _chains, step: _step, ...rest }: Point):
   return rest
 }
 
-/** All images of a point, or of disks with their origin. */
+/** Returns all images of a point, or of disks with their origin. */
 export function contentOf(disks: DiskState, rest: Attached & Pick<Point, 'chains' | 'step'> = {}): DiskState {
   const deltas = [...(rest.chains ?? []).flat(), ...(rest.step?.deltas ?? [])]
   return [
@@ -149,11 +173,11 @@ export function contentOf(disks: DiskState, rest: Attached & Pick<Point, 'chains
   ]
 }
 
-/** The older first. */
+/** Orders recovery points from the oldest to the newest. */
 export const comparePoints = (a: Pick<Point, 'epoch' | 'number'>, b: typeof a): number =>
   compareEpochs(a.epoch, b.epoch) || a.number - b.number
 
-/** The lineage of a state that follows this point. */
+/** Returns the lineage of a state that follows this point. */
 export const lineageAfter = (
   before:
     | { readonly id: string; readonly lineage: readonly string[]; readonly snapshot?: string | undefined }

@@ -1,6 +1,9 @@
 /** Names of pools, the folders of a host for disks and chunks (docs/guides/pools.md). */
 export const POOL_NAME = /^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$/
-/** The data folder. */
+/** The name of the pool that is the peer's data folder. */
 export const DEFAULT_POOL = 'default'
-/** Why a pool is away whose folder was made before its disk was mounted. Peers compare this text. */
+/**
+ * The reason why a pool is unavailable if its folder was made before its disk was mounted. Peers compare this text, so
+ * it must not change.
+ */
 export const POOL_COVERED = 'is hidden under a disk that was mounted over it'

@@ -8,7 +8,7 @@ import { NO_SLOT, peerAt, type Roster, type Slot, slotOf } from './roster.ts'
 
 export type Standing = State | 'unknown'
 
-/** By their rank: the worse, the higher. */
+/** The states of a member, indexed by rank. A worse state has a higher rank. */
 const STANDINGS = ['unknown', 'alive', 'suspect', 'unreachable', 'lost'] as const
 export const RANK = { unknown: 0, alive: 1, suspect: 2, unreachable: 3, lost: 4 } as const
 export const standingOf = (rank: number): Standing => STANDINGS[rank] as Standing
@@ -32,7 +32,7 @@ export function compareClaim(
   return claim.incarnation - incarnation || claim.rank - rank
 }
 
-/** Its slot is NO_SLOT for a stranger. */
+/** Converts an update from a message into a claim. The slot is NO_SLOT for a peer that is not in the roster. */
 export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update): Claim => ({
   slot: slotOf(roster, peer),
   rank: RANK[state],
@@ -40,7 +40,7 @@ export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update
   by: slotOf(roster, by),
 })
 
-/** The claim as messages carry it. They cannot say that a member is `unknown`. */
+/** Converts a claim into an update for a message. Messages cannot say that a member is `unknown`. */
 export function updateOf(roster: Roster, { slot, rank, incarnation, by }: Claim): Update {
   const [peer, state] = [peerAt(roster, slot), standingOf(rank) as State]
   return by === NO_SLOT ? { peer, state, incarnation } : { peer, state, incarnation, by: peerAt(roster, by) }

@@ -9,16 +9,19 @@ export type Members = {
   readonly self: Slot
   readonly ranks: Uint8Array
   readonly incarnations: Float64Array
-  /** When the state began. */
+  /** When each member's current state began. */
   readonly sinceMs: Float64Array
   readonly suspicions: Suspicions
-  /** Unreachable or lost. */
+  /** The number of members that are unreachable or lost. */
   gone: number
 }
 
 export type Member = { readonly state: Standing; readonly incarnation: number; readonly sinceMs: number }
 
-/** @param roster Has `self`. @param before What is known of those that were members already stays. */
+/**
+ * Creates the member table for a roster, which must include `self`.
+ * @param before The previous table. Members that remain keep their state.
+ */
 export function newMembers(roster: Roster, self: PeerId, nowMs: number, before?: Members): Members {
   const { length } = roster.peers
   const members: Members = {
@@ -45,13 +48,13 @@ export function newMembers(roster: Roster, self: PeerId, nowMs: number, before?:
   return members
 }
 
-/** NO_SLOT for a stranger, and for this peer. */
+/** Returns the slot of another member, or NO_SLOT for a non-member and for this peer. */
 export function memberSlot({ roster, self }: Members, peer: PeerId): Slot {
   const slot = slotOf(roster, peer)
   return slot === self ? NO_SLOT : slot
 }
 
-/** Undefined for a stranger, and for this peer. */
+/** Returns the state of another member, or undefined for a non-member and for this peer. */
 export function memberOf(members: Members, peer: PeerId): Member | undefined {
   const slot = memberSlot(members, peer)
   if (slot === NO_SLOT) return undefined
@@ -59,11 +62,11 @@ export function memberOf(members: Members, peer: PeerId): Member | undefined {
   return { state: standingOf(rank), incarnation, sinceMs: members.sinceMs[slot] as number }
 }
 
-/** `unknown` for a stranger, and for this peer. */
+/** Returns the rank of another member's state, or `unknown` for a non-member and for this peer. */
 export const rankOf = (members: Members, peer: PeerId): number =>
   members.ranks[memberSlot(members, peer)] ?? RANK.unknown
 
-/** What this peer would say of the member. */
+/** Returns this peer's current claim about a member. */
 export function claimAt({ incarnations, ranks, suspicions }: Members, slot: Slot): Claim {
   const rank = ranks[slot] as number
   const by = rank === RANK.suspect ? lastAccuser(suspicions, slot) : NO_SLOT

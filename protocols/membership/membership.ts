@@ -1,13 +1,14 @@
 /**
- * Which peers are alive: SWIM with Lifeguard's three extensions (local health, dynamic suspicion, buddy system). It
- * observes and decides nothing; only Raft acts on its results.
+ * Detects which peers are alive, using SWIM with Lifeguard's three extensions (local health, dynamic suspicion, buddy
+ * system). It only observes, and only Raft acts on its results.
  *
  *   unknown ─heard of─▶ alive ─a probe failed─▶ suspect ─timeout─▶ unreachable ─LOST_MS─▶ lost
  *                         ▲───────── a new incarnation, which only the member itself makes ─────────┘
  *
  * The list of members comes from outside (admitted peers). Probes use existing connections and never dial. Each peer is
- * probed often by a few of the peers that are connected to it, which a hash selects, and now and then by any other.
- * A quiet mesh probes like that only inside a site. Between sites neighbours.ts chooses the targets, and a probe may dial.
+ * probed often by a few of the peers that are connected to it, which a hash selects, and now and then by any other. A
+ * quiet mesh probes like that only inside a site. Between sites neighbours.ts chooses the targets, and a probe may
+ * dial.
  * Invariant: this peer's incarnation never decreases while it runs, and no other peer raises it.
  */
 import type { Dice } from '../clock.ts'
@@ -40,10 +41,10 @@ export type Event =
   /** All admitted peers; this peer may be among them. */
   | { readonly kind: 'members'; readonly peers: readonly PeerId[] }
   | { readonly kind: 'layout'; readonly layout: Layout | undefined }
-  /** `isUnused`: it was closed because neither end needed it. */
+  /** A connection has opened or closed. `isUnused` means that it was closed because neither end needed it. */
   | { readonly kind: 'connection'; readonly peer: PeerId; readonly up: boolean; readonly isUnused?: boolean }
   | { readonly kind: 'message'; readonly from: PeerId; readonly message: Message }
-  /** At least four times a second, which is the resolution of all timeouts. */
+  /** Ticks must come at least four times a second. Their interval is the resolution of all timeouts. */
   | { readonly kind: 'tick'; readonly nowMs: number }
   /** The longest delay of this process's event loop since the last such event. */
   | { readonly kind: 'delay'; readonly ms: number }
@@ -54,8 +55,8 @@ export type Event =
  */
 const FRESH_MS = 5_000
 /**
- * A member of another site is a suspect for this long before the verdict of another peer counts. That peer may have been cut off,
- * and the member needs the time to refute it.
+ * A member of another site is a suspect for this long before the verdict of another peer counts. That peer may have
+ * been cut off, and the member needs the time to refute the verdict.
  */
 const REFUTE_MS = 3_000
 
@@ -133,8 +134,8 @@ function connection(
     m.droppedMs.delete(peer)
     heardFrom(m, slot, out)
   } else m.droppedMs.set(peer, m.nowMs)
-  // Connected: asks for the peer's incarnation, and tells it what is reported of it. Disconnected: it may have crashed,
-  // so other peers are asked at once.
+  // The peer is probed at once. After a connect, the probe learns its incarnation and tells it the rumours about it.
+  // After a disconnect it may have crashed, so other peers are asked to ping it.
   m.urgent.add(peer)
 }
 
@@ -185,7 +186,7 @@ function handleMessage(m: Membership, from: PeerId, message: Message, out: Effec
 const acknowledge = (m: Membership, to: PeerId, seq: number, incarnation: number): Effect =>
   send(m, to, { kind: 'ack', seq, incarnation, unpacks: true, news: [] })
 
-/** A frame from the member, or a new connection. That does not end a suspicion: only a new incarnation does. */
+/** Records a frame from the member, or a new connection. That does not end a suspicion: only a new incarnation does. */
 function heardFrom(m: Membership, slot: Slot, out: Effect[]): void {
   m.heardMs.set(slot, m.nowMs)
   if (m.members.ranks[slot] === RANK.unknown)
@@ -225,7 +226,7 @@ function mayRefute(m: Membership, { incarnation, slot }: Claim): boolean {
 
 /**
  * A report against this peer is refuted with a new incarnation. It also shows that this peer may be slow, so its local
- * health drops.
+ * health gets worse.
  */
 function handleClaimAboutSelf(m: Membership, { slot, rank, incarnation }: Claim): void {
   if (incarnation < incarnationOf(m)) return spread(m.rumours, slot, 'again')
@@ -256,7 +257,7 @@ function probeFor(
       target,
       untilMs: m.nowMs + PING_MS * (m.health + 1) + (isConnected ? 0 : DIAL_MS_MAX),
     })
-    // The asker must not take the time of the dial for a fault of its own.
+    // An early nack keeps the requester from counting the time of the dial against its own local health.
     if (!isConnected) out.push(send(m, asker, { kind: 'nack', seq, tried: false, news: [] }))
     out.push(send(m, target, { kind: 'ping', seq: own, news: [] }))
   } else out.push(send(m, asker, { kind: 'nack', seq, tried: dropped(m, target), news: [] }))

@@ -10,7 +10,7 @@ import { PACKED_BYTES } from './packed-news.ts'
 
 export const PROTOCOL = '/godwit/swim/1'
 
-/** Raised by a peer to refute a suspicion; never decreases while it runs. */
+/** A peer raises its incarnation to refute a suspicion. The incarnation never decreases while the peer runs. */
 const incarnation = integer(0, 2 ** 48)
 const seq = integer(0, 2 ** 32)
 
@@ -18,7 +18,7 @@ const update = record({
   peer: peerId,
   state: oneOf('alive', 'suspect', 'unreachable', 'lost'),
   incarnation,
-  /** For `suspect`: the accuser. Only different accusers confirm each other. */
+  /** The accuser, if the state is `suspect`. Only different accusers confirm each other. */
   by: optional(peerId),
 })
 const news = looseList(update, NEWS_MAX)
@@ -26,16 +26,25 @@ const news = looseList(update, NEWS_MAX)
 const shape = tagged({
   /** SWIM's ping. */
   ping: record({ seq, news }),
-  /** SWIM's ping-req: `target` has not answered the sender, and the receiver should ping it. `dials`: also without a connection. */
+  /**
+   * SWIM's ping-req: `target` has not answered the sender, and the receiver should ping it. With `dials` the receiver
+   * dials the target if necessary.
+   */
   'ping-req': record({ seq, target: peerId, dials: optional(boolean), news }),
-  /** The pinged peer is alive: it answers itself, or it has answered a ping-req. `unpacks`: the sender reads `packed`. */
+  /**
+   * The pinged peer is alive: it answers itself, or it has answered a ping-req. `unpacks` means that the sender can
+   * read `packed` rumours.
+   */
   ack: record({ seq, incarnation, unpacks: optional(boolean), news }),
   /**
    * The receiver of a ping-req is alive, but the target has not answered it; `tried` is false if it has no path to the
    * target.
    */
   nack: record({ seq, tried: boolean, news }),
-  /** Rumours alone; sent only when there are new ones. `packed`: many of them (packed-news.ts), for peers that read it. */
+  /**
+   * Carries only rumours, and is sent only when there are new rumours. `packed` holds many rumours in a compact form
+   * (packed-news.ts), for peers that can read it.
+   */
   gossip: record({ news, packed: optional(bytes(PACKED_NEWS_MAX * PACKED_BYTES)) }),
 })
 

@@ -1,12 +1,13 @@
 /**
- * The few peers of other sites that a peer of a quiet mesh stays connected to, and which of them it probes.
+ * Chooses the few peers of other sites that a peer of a quiet mesh stays connected to, and which of them it probes.
  *
- * The sites form a ring, by the hashes of their ids. The first live host of a site *watches* the sites that follow it, up to the first
- * live one that is not metered. A metered site watches only the site that watches it, so one probe serves both.
+ * The sites form a ring, by the hashes of their ids. The first live host of a site *watches* the sites that follow it,
+ * up to the first live one that is not metered. A metered site watches only the site that watches it, so one probe
+ * serves both.
  *
  *   A ──▶ (m) (m) ──▶ B ──▶ (dead) ──▶ C ──▶ A        A watches both metered sites and B; B watches C
  *
- * Invariant: each site that counts as alive is watched by a site that is, in every part of a mesh that has broken. The hosts of one
+ * Invariant: each site that counts as alive is watched by a live site, in every partition of the mesh. The hosts of one
  * site watch each other. Standing connections to a few more peers carry gossip, and confirm what a watcher finds.
  */
 import type { PeerId } from '../ids.ts'
@@ -18,39 +19,39 @@ export type Place = {
   readonly peer: PeerId
   readonly site: string
   readonly metered: boolean
-  /** It is reached through relays, which would pay for its connections. */
+  /** Whether the peer is reached through relays, which would carry the traffic of its connections. */
   readonly relayed: boolean
 }
 
 type Site = { readonly hosts: readonly PeerId[]; readonly metered: boolean }
 
-/** What follows from the mesh's log alone. */
+/** The part of the topology that follows from the mesh's log alone. */
 export type Layout = {
   readonly self: PeerId
   readonly ring: readonly Site[]
   readonly ownAt: number
   /** The other hosts of this peer's site. */
   readonly near: ReadonlySet<PeerId>
-  /** The peers that are first in line for a connection: of this site, and of others. */
+  /** The peers to connect to in order of preference, at this site (`near`) and at other sites (`far`). */
   readonly order: { readonly near: readonly PeerId[]; readonly far: readonly PeerId[] }
 }
 
 export type Chosen = {
-  /** Peers of other sites, with the time between their probes. */
+  /** The peers of other sites that this peer probes, each with the interval of its probes. */
   readonly probed: ReadonlyMap<PeerId, number>
   readonly standing: ReadonlySet<PeerId>
-  /** With which this peer compares what it knows. Together these links reach every peer. */
+  /** The peers with which this peer runs anti-entropy. The links of all peers together reach every peer. */
   readonly compared: readonly PeerId[]
-  /** This peer has no connection to another site. */
+  /** Whether this peer has no connection to another site. */
   readonly isAlone: boolean
-  /** No other site answers, and no host of this site has news of one. */
+  /** Whether no other site answers, and no host of this site has news of another site. */
   readonly isCutOff: boolean
 }
 
-/** A simulation has thousands of peers with the same places. */
+/** Caches the ring for each list of peers, because a simulation has thousands of peers with the same list. */
 const rings = new WeakMap<readonly Place[], readonly Site[]>()
 
-/** Undefined for a peer that is not among the places. */
+/** Computes the layout for a peer, or returns undefined if that peer is not in `places`. */
 export function layoutOf(self: PeerId, places: readonly Place[]): Layout | undefined {
   const own = places.find(({ peer }) => peer === self)
   if (own === undefined) return undefined
@@ -60,7 +61,7 @@ export function layoutOf(self: PeerId, places: readonly Place[]): Layout | undef
   const inOrder = (some: readonly Place[]): PeerId[] =>
     some
       .map(({ metered, peer, relayed }) => {
-        // The same for both ends, so that they often choose each other.
+        // The weight is the same for both ends, so that they often choose each other.
         const other = hashOf(peer)
         const weight = weightOf(Math.min(hash, other), Math.max(hash, other))
         return { peer, rank: (2 * Number(metered && !own.metered) + Number(relayed)) * 2 ** 32 + weight }
@@ -92,7 +93,8 @@ export function choose(
   const few = (peers: readonly PeerId[]): PeerId[] => peers.slice(0, STANDING_PEERS)
   const far = [...connected].filter((peer) => !near.has(peer))
   if (far.length === 0) {
-    // The fault is likely at this end, so peers that cannot be dialled are not suspected; and any of them may be the way back.
+    // The fault is likely at this end, so only a few peers are probed and can become suspects. All are dialled, because
+    // any of them may reconnect this peer to the mesh.
     const firsts = few(order.far.filter((peer) => rankOf(peer) !== RANK.unknown))
     return {
       probed: new Map(firsts.map((peer) => [peer, WATCH_MS])),
@@ -104,9 +106,9 @@ export function choose(
   }
   const wanted = few(order.far.filter(isAlive))
   for (const peer of wanted) if (!connected.has(peer) && !probed.has(peer)) probed.set(peer, KEEP_ALIVE_MS)
-  // Behind a firewall the wanted peers may never answer: those that do stay connected.
+  // Behind a firewall the preferred peers may never answer, so a few existing connections are kept.
   const held = few([...new Set([...order.far.filter((peer) => connected.has(peer)), ...far])])
-  // Dials to peers that are gone join the parts of a broken mesh again.
+  // Unreachable peers are still dialled, which rejoins the partitions of a mesh.
   const sought = order.far.slice(0, own.metered ? 1 : STANDING_PEERS)
   const standing = new Set([...order.near, ...probed.keys(), ...wanted, ...held, ...sought])
   return { probed, standing, compared, isAlone: false, isCutOff: false }
@@ -120,7 +122,7 @@ function watchedBy({ ownAt, ring }: Layout, rankOf: (peer: PeerId) => number): M
   const watched = new Map<PeerId, number>()
   for (const { hosts, metered } of watcher ? [watcher] : following) {
     const alive = hosts.filter(isAlive)
-    // With one suspect, the whole site may be gone.
+    // If one host is a suspect the whole site may be gone, so all its live hosts are probed.
     const isDoubted = hosts.some((peer) => rankOf(peer) === RANK.suspect)
     for (const peer of alive.slice(0, isDoubted ? PEERS_KEPT_MAX : 1))
       watched.set(peer, isMetered || metered ? WATCH_METERED_MS : WATCH_MS)

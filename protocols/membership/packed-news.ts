@@ -1,9 +1,10 @@
 /**
- * Rumours about many members in one message, after a common start or the loss of a backbone: 15 bytes each instead of 70.
+ * Packs rumours about many members into one message, as needed after a simultaneous start or the loss of a backbone: 15
+ * bytes each instead of 70.
  *
  *   hash of the member (4) | state (1) | incarnation (6) | hash of the accuser (4), 0 if there is none
  *
- * The hash is that of the roster. Rumours about members that share one are not packed.
+ * The hash is that of the roster. Rumours about members that share a hash are not packed.
  */
 import { type Claim, RANK } from './claim.ts'
 import { NO_SLOT, type Roster } from './roster.ts'
@@ -12,7 +13,7 @@ export const PACKED_BYTES = 15
 /** States have the codes 0 to 3, in the order of their ranks. */
 const FIRST_RANK = RANK.alive
 
-/** `others` cannot be packed. */
+/** Packs claims. `others` returns the claims that cannot be packed, because their member's hash is not unique. */
 export function pack(
   claims: readonly Claim[],
   { byHash, hashes, peers }: Roster,
@@ -39,7 +40,7 @@ export function pack(
   return { packed: packed.subarray(0, at), others }
 }
 
-/** Calls `handle` for each rumour. Those about strangers, and states of later versions, are left out. */
+/** Calls `handle` for each rumour. Rumours about non-members, and states of later versions, are left out. */
 export function unpack(packed: Uint8Array, { byHash }: Roster, handle: (claim: Claim) => void): void {
   const view = new DataView(packed.buffer, packed.byteOffset, packed.byteLength)
   for (let at = 0; at + PACKED_BYTES <= packed.length; at += PACKED_BYTES) {

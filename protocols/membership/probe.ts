@@ -24,7 +24,10 @@ export type Probe = {
 /** The meaning of an unanswered probe for the target, and for this peer's own health. */
 export type Verdict = { readonly outcome: 'failed' | 'unclear'; readonly health: number }
 
-/** `stretch`: one more than the local health, so that a slow peer waits longer. */
+/**
+ * Starts a probe. `stretch` multiplies its timeouts, and is the local health plus one, so that a slow peer waits
+ * longer.
+ */
 export function newProbe(at: {
   target: PeerId
   seq: number
@@ -61,8 +64,8 @@ export const mayAnswer = (probe: Probe, from: PeerId): boolean =>
   from === probe.target || probe.relays.has(from)
 
 /**
- * Called at the timeout. A healthy relay sends a nack before that; a missing one means that this peer's own network or
- * process is at fault. Without relays the failure counts against this peer as well.
+ * Judges a probe at its timeout. A healthy relay sends a nack before that; a missing one means that this peer's own
+ * network or process is at fault. Without relays the failure counts against this peer as well.
  */
 export function judge(probe: Probe): Verdict {
   const answers = [...probe.relays.values()]

@@ -1,6 +1,7 @@
 /**
- * The admitted peers, numbered. What membership knows of them is in arrays, by these numbers: after a cut a peer of a large mesh hears of a
- * thousand members, each of them dozens of times. A roster never changes: a new one is made when peers are admitted or removed.
+ * The admitted peers, numbered. What membership knows of them is in arrays, by these numbers: after a partition a peer
+ * of a large mesh hears of a thousand members, each of them dozens of times. A roster never changes: a new one is made
+ * when peers are admitted or removed.
  */
 import type { PeerId } from '../ids.ts'
 import { hashOf } from '../rendezvous.ts'
@@ -12,13 +13,16 @@ export const NO_SLOT = -1
 export type Roster = {
   readonly peers: readonly PeerId[]
   readonly slots: ReadonlyMap<PeerId, Slot>
-  /** Those of protocols/rendezvous.ts, the same on all peers; with a sign, so that they are small integers. */
+  /**
+   * The hash of each peer (protocols/rendezvous.ts), which is the same on all peers. The hashes are signed, so that V8
+   * treats them as small integers.
+   */
   readonly hashes: Int32Array
-  /** Without peers that share their hash. */
+  /** The slot for each hash. Peers whose hashes collide are left out. */
   readonly byHash: ReadonlyMap<number, Slot>
 }
 
-/** A simulation has thousands of peers that all know the same members. */
+/** Caches the last roster, because a simulation has thousands of peers that all know the same members. */
 let newest: Roster | undefined
 
 export function rosterOf(peers: readonly PeerId[]): Roster {
@@ -35,7 +39,7 @@ export function rosterOf(peers: readonly PeerId[]): Roster {
   return newest
 }
 
-/** Whether it has these peers, in this order. */
+/** Whether the roster has exactly these peers, in this order. */
 export const lists = (roster: Roster, peers: readonly PeerId[]): boolean =>
   roster.peers.length === peers.length && peers.every((peer, slot) => roster.peers[slot] === peer)
 

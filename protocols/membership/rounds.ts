@@ -40,7 +40,10 @@ import { confirm, confirmFully } from './suspicion.ts'
 const EVERYBODY_EVERY = 4
 /** With more time than this between two ticks, the process was suspended, and silence in that time proves nothing. */
 const SLEPT_MS = 1_000
-/** Added to a probe of another site of a quiet mesh. A satellite, or a modem that has to wake up, must not cause indirect pings each time. */
+/**
+ * The extra timeouts for probing another site of a quiet mesh. A satellite, or a modem that has to wake up, must not
+ * cause indirect pings each time.
+ */
 const FAR_MS = { direct: 900, all: 500 }
 
 export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): void {
@@ -52,7 +55,7 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
     if (nowMs < errand.untilMs) continue
     m.errands.delete(seq)
     out.push(send(m, errand.asker, { kind: 'nack', seq: errand.seq, tried: true, news: [] }))
-    // Few peers are connected to a member of another site, so the helpers of a probe confirm, too.
+    // Few peers are connected to a member of another site, so a failed indirect ping also confirms a suspicion.
     if (isFar(m, errand.target)) confirmSuspect(m, memberSlot(m.members, errand.target))
   }
   for (const [seq, probe] of m.probes) {
@@ -73,15 +76,15 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
     gossip(m, drawConnected(m, RUMOUR_PEERS, dice), out)
   }
   if (nowMs < m.nextRoundMs) return
-  // Random, so that peers that started together do not probe in step.
+  // The period has jitter, so that peers that started together do not probe in step.
   m.nextRoundMs = nowMs + PROBE_MS * (m.health + 0.9 + 0.2 * dice())
   const target = nextTarget(m, dice)
   if (target !== undefined) probe(m, target, dice, out)
 }
 
 /**
- * More rumours than fit in a message are packed. Not while a neighbour is of a version that cannot read that: it would hear
- * only a few of them before each was sent often enough.
+ * Sends one round of gossip, and packs the rumours if they do not fit in a message. Nothing is packed while a neighbour
+ * cannot read that form, because it would hear only a few rumours before they expire.
  */
 function gossip(m: Membership, to: readonly PeerId[], out: Effect[]): void {
   const { members, rumours, unpacks } = m
@@ -96,7 +99,10 @@ function gossip(m: Membership, to: readonly PeerId[], out: Effect[]): void {
   for (const peer of readers) out.push({ kind: 'send', to: peer, message })
 }
 
-/** Time in which this process was suspended does not count against members. */
+/**
+ * Extends all deadlines by the time for which this process was suspended, so that this time does not count against
+ * members.
+ */
 function skipSuspendedTime(m: Membership, gapMs: number): void {
   for (const probe of m.probes.values()) {
     probe.directUntilMs += gapMs
@@ -121,7 +127,10 @@ function giveVerdicts(m: Membership, out: Effect[]): void {
   }
 }
 
-/** No other site is left that could confirm them. */
+/**
+ * Gives the shortest timeout to the suspects at other sites whose connection was lost. No other site is left that could
+ * confirm these suspicions.
+ */
 function shortenSuspicions(m: Membership): void {
   for (const peer of m.droppedMs.keys()) {
     const slot = memberSlot(m.members, peer)
@@ -131,11 +140,11 @@ function shortenSuspicions(m: Membership): void {
   }
 }
 
-/** A message from the member is as good as the answer to a probe. */
+/** Schedules the probes of other sites that are due. Any message from a member counts as the answer to a probe. */
 function probeOtherSites(m: Membership): void {
   for (const [peer, everyMs] of chosenOf(m)?.probed ?? []) {
     const heardMs = m.heardMs.get(memberSlot(m.members, peer)) ?? -Infinity
-    // Of two that watch each other, only one probes.
+    // If two peers watch each other, the peer with the higher id waits longer, so only one of them probes.
     const dueMs =
       Math.max(heardMs + (m.self < peer ? 0 : PING_MS), m.probedMs.get(peer) ?? -Infinity) + everyMs
     if (m.nowMs < dueMs) continue
@@ -160,7 +169,7 @@ function nextTarget(m: Membership, dice: Dice): PeerId | undefined {
   )
 }
 
-/** The next in a round in which each has one turn, in a new random order for each round. */
+/** Returns the next peer to probe. Each peer has one turn in a round, and each round has a new random order. */
 function turn(m: Membership, whose: keyof Membership['turns'], dice: Dice): PeerId | undefined {
   for (let refilled = false; ;) {
     const peer = m.turns[whose].pop()
@@ -175,7 +184,10 @@ function turn(m: Membership, whose: keyof Membership['turns'], dice: Dice): Peer
   }
 }
 
-/** A peer without a connection is probed through other peers, as long as it may be there. */
+/**
+ * Whether to start a probe of a peer. An unconnected peer is probed through other peers, as long as it is alive or a
+ * suspect.
+ */
 function mayProbe(m: Membership, peer: PeerId): boolean {
   const rank = m.members.ranks[memberSlot(m.members, peer)]
   if (rank === undefined) return false
@@ -218,7 +230,7 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
     dice,
     (peer) => !near.includes(peer) && canRelay(peer),
   )
-  // A dial costs as much as fifty probes: one late answer is no reason for it.
+  // A dial costs as much as fifty probes, so one late answer is no reason to make the helpers dial.
   const dials = isFar(m, target) && (!m.connected.has(target) || rankOf(m.members, target) === RANK.suspect)
   for (const relay of [...near, ...others]) {
     probe.relays.set(relay, 'asked')
@@ -251,7 +263,7 @@ function confirmSuspect(m: Membership, slot: Slot): void {
   spread(m.rumours, slot, 'new')
 }
 
-/** Up to `count` of those that fit, at random. */
+/** Returns up to `count` random connected peers for which `fits` is true. */
 function drawConnected(
   m: Membership,
   count: number,
@@ -267,7 +279,7 @@ function drawConnected(
   return drawn
 }
 
-/** A member whose state goes along with the next message, so that lost rumours are repaired in the end. */
+/** Returns a random member whose state goes along with the next message, so that lost rumours are repaired in the end. */
 function anyMember(m: Membership, dice: Dice): PeerId | undefined {
   const peers = m.turns.everybody
   return peers[Math.floor(dice() * peers.length)]

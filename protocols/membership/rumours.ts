@@ -2,22 +2,26 @@
  * Rumours to pass on. The newest state of each member is sent a number of times that grows with the logarithm of the
  * mesh's size, and then no more. One rumour for each member bounds the memory.
  *
- * After a cut or a power failure a large mesh has a rumour about every other member, and each message takes a few of them: so
- * they wait in queues by how often they were sent. Each queue is a ring of slots, linked both ways, with a head of its own.
+ * After a partition or a power failure a large mesh has a rumour about every other member, and each message takes a few
+ * of them: so they wait in queues by how often they were sent. Each queue is a ring of slots, linked both ways, with a
+ * head of its own.
  */
 import { NO_SLOT, type Slot } from './roster.ts'
 
 export type Rumours = {
-  /** By slot. */
+  /** The kind of each member's rumour, by slot. `said` counts how often the rumour was sent. */
   readonly kinds: Uint8Array
   readonly said: Uint8Array
-  /** By slot, and behind the slots for the head of each queue. The rumour that has waited longest follows the head. */
+  /**
+   * The links of the queues, indexed by slot. The heads of the queues come after the last slot. The rumour that has
+   * waited longest follows its head.
+   */
   readonly next: Uint16Array
   readonly previous: Uint16Array
   /** How often a new rumour is sent. */
   readonly enough: number
   count: number
-  /** Those that all members must hear. */
+  /** The number of new rumours, which all members must hear. */
   urgent: number
 }
 
@@ -26,7 +30,7 @@ const KIND = { none: 0, again: 1, new: 2 } as const
 const TIMES = 4
 const AGAIN_TIMES = 2
 
-/** @param peers With this one. */
+/** @param peers The number of peers, including this peer. */
 export function newRumours(peers: number): Rumours {
   const enough = TIMES * Math.ceil(Math.log10(peers + 1))
   const next = new Uint16Array(peers + enough)
@@ -35,7 +39,10 @@ export function newRumours(peers: number): Rumours {
   return { kinds, said, next, previous: next.slice(), enough, count: 0, urgent: 0 }
 }
 
-/** For another roster. @param moved The new slots, by the old ones. */
+/**
+ * Returns a copy of the rumours for a new roster.
+ * @param moved Maps an old slot to its new slot.
+ */
 export function movedRumours(before: Rumours, peers: number, moved: (old: Slot) => Slot): Rumours {
   const rumours = newRumours(peers)
   for (const old of leastSaid(before, before.count, NO_SLOT)) {
@@ -46,7 +53,8 @@ export function movedRumours(before: Rumours, peers: number, moved: (old: Slot) 
 }
 
 /**
- * `new`: all members must hear it. `again`: a member has missed it; a reminder, unless the rumour is still being sent.
+ * Queues the rumour about a member. All members must hear a `new` rumour. `again` is a reminder for a member that has
+ * missed it, and has no effect while the rumour is still being sent.
  */
 export function spread(rumours: Rumours, slot: Slot, how: 'new' | 'again'): void {
   if (how === 'again' && rumours.kinds[slot] !== KIND.none) return
@@ -64,7 +72,7 @@ export function forget(rumours: Rumours, slot: Slot): void {
   previous[next[slot] as number] = previous[slot] as number
 }
 
-/** Unless it was sent often enough. */
+/** Appends a rumour to its queue, unless it was sent often enough. */
 function put(rumours: Rumours, slot: Slot, kind: number, said: number): void {
   const { kinds, next, previous } = rumours
   if (said >= (kind === KIND.new ? rumours.enough : AGAIN_TIMES)) return
@@ -82,7 +90,7 @@ function put(rumours: Rumours, slot: Slot, kind: number, said: number): void {
 /** Whether there is a new rumour. Reminders wait for a message that is sent anyway. */
 export const pressing = (rumours: Rumours): boolean => rumours.urgent > 0
 
-/** Up to `count` rumours that were sent least often, for a message that goes to `receivers` peers. */
+/** Returns up to `count` rumours that were sent least often, and counts them as sent to `receivers` peers. */
 export function take(rumours: Rumours, count: number, receivers: number, except: Slot): Slot[] {
   const slots = leastSaid(rumours, count, except)
   for (const slot of slots) {

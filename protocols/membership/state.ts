@@ -20,17 +20,17 @@ export type Membership = {
   /** Lifeguard's local health, 0..HEALTH_MAX: how much this peer doubts its own observations. */
   health: number
   nowMs: number
-  /** Both are replaced when peers are admitted or removed. */
+  /** `members` and `rumours` are replaced when peers are admitted or removed. */
   members: Members
   rumours: Rumours
   /** No suspect becomes unreachable before this time, and no unreachable member lost. */
   verdictMs: number
   readonly connected: Set<PeerId>
-  /** When this peer last heard from a member itself. */
+  /** When this peer last heard directly from each member. */
   readonly heardMs: Map<Slot, number>
-  /** When the connection to a member was lost; not of those that are connected, or never were. */
+  /** When the connection to each member was lost. Members that are connected, or never were, have no entry. */
   readonly droppedMs: Map<PeerId, number>
-  /** Whether they read packed news, of those that have answered a ping. */
+  /** Whether a peer can read packed rumours, for each peer that has answered a ping. */
   readonly unpacks: Map<PeerId, boolean>
   readonly probes: Map<number, Probe>
   /** Probes on behalf of other peers, by the sequence number of this peer's ping. */
@@ -39,17 +39,23 @@ export type Membership = {
   readonly urgent: Set<PeerId>
   /** The members that this peer watches; undefined when that must be computed again. */
   watched: PeerId[] | undefined
-  /** The members that are left in the present round: of the watched ones, and of all. */
+  /**
+   * The members that are still to be probed in the current round of the watched members, and in the round of all
+   * members.
+   */
   readonly turns: { watched: PeerId[]; everybody: PeerId[] }
-  /** Undefined unless the mesh is quiet. Then rounds cover the own site only. */
+  /**
+   * The topology of a quiet mesh, in which probe rounds cover only this peer's site. It is undefined unless the mesh is
+   * quiet.
+   */
   layout: Layout | undefined
-  /** Undefined when it must be computed again. */
+  /** The cached choice of neighbours, or undefined when it must be computed again. */
   chosen: Chosen | undefined
   /** When each of the chosen peers was last probed. */
   readonly probedMs: Map<PeerId, number>
   /** When all connected peers of other sites were last probed. */
   sweptMs: number
-  /** Grows whenever this peer learns something of a member. */
+  /** A counter that rises whenever this peer learns something about a member. */
   changes: number
   round: number
   nextRoundMs: number
@@ -60,19 +66,19 @@ export type Membership = {
 type Errand = { readonly asker: PeerId; readonly seq: number; readonly target: PeerId; untilMs: number }
 
 export type Effect =
-  /** A connected member of a quiet mesh is alive that was gone or unknown. */
+  /** A connected member of a quiet mesh has become alive after being unreachable, lost or unknown. */
   | { readonly kind: 'returned'; readonly peer: PeerId }
-  /** Uses an existing connection. Only a ping to another site of a quiet mesh dials. */
+  /** Sends a message over an existing connection. Only a ping to another site of a quiet mesh dials. */
   | { readonly kind: 'send'; readonly to: PeerId; readonly message: Message }
   | { readonly kind: 'change'; readonly peer: PeerId; readonly state: Standing; readonly incarnation: number }
 
 /** For this long a lost connection counts as a failed path to the peer. */
 const DROPPED_MS = 60_000
-/** The failures that one cut causes come within this time. */
+/** The shortest interval between sweeps. All failures that one partition causes come within this time. */
 const SWEEP_MS = 10_000
 const SEQ_END = 2 ** 32
 
-/** `incarnation`: 0, or higher than any that this peer is known to have used before a restart. */
+/** `incarnation` must be 0, or higher than any incarnation that this peer is known to have used before a restart. */
 export function newMembership(
   { self, incarnation, nowMs }: { self: PeerId; incarnation: number; nowMs: number },
   dice: Dice,
@@ -103,14 +109,14 @@ export function newMembership(
     round: 0,
     nextRoundMs: nowMs,
     nextRumourMs: nowMs,
-    // Random, so that an answer to a ping from before a restart does not match.
+    // The sequence starts at a random number, so that an answer to a ping from before a restart does not match.
     seq: Math.floor(dice() * SEQ_END),
   }
 }
 
 export const nextSeq = (m: Membership): number => (m.seq = (m.seq + 1) % SEQ_END)
 
-/** Of this peer. */
+/** Returns this peer's own incarnation. */
 export const incarnationOf = ({ members }: Membership): number => members.incarnations[members.self] as number
 
 /** Applies a claim that is newer than the known one. */
@@ -120,7 +126,7 @@ export function become(m: Membership, { slot, rank, incarnation, by }: Claim, ou
   const before = ranks[slot] as number
   const peer = peerAt(roster, slot)
   if (isFar(m, peer)) {
-    // A silent connection may be dead: the member is suspected, or has restarted.
+    // A member that is suspected or has restarted is probed, because the idle connection to it may be dead.
     const isDoubted = rank !== RANK.alive || (before === RANK.alive && m.heardMs.get(slot) !== nowMs)
     if (dropped(m, peer) || (isDoubted && m.connected.has(peer))) m.urgent.add(peer)
     if (rank === RANK.suspect && by !== NO_SLOT && m.layout?.near.has(peerAt(roster, by)) === true) sweep(m)
@@ -143,11 +149,12 @@ export function become(m: Membership, { slot, rank, incarnation, by }: Claim, ou
     out.push({ kind: 'change', peer, state: standingOf(rank), incarnation })
   }
   expectVerdict(m, slot)
-  // Of a peer that has just connected the incarnation is not known yet: the answer to the first ping has it.
+  // Incarnation 0 of a newly connected peer is only a placeholder, and is not spread. The answer to the first ping has
+  // the real incarnation.
   if (rank !== RANK.alive || incarnation > 0) spread(m.rumours, slot, 'new')
 }
 
-/** When a suspect becomes unreachable, or an unreachable member lost. */
+/** Returns when a suspect becomes unreachable, or an unreachable member lost. */
 export function verdictMsOf({ ranks, sinceMs, suspicions }: Members, slot: Slot): number {
   if (ranks[slot] === RANK.suspect) return suspicions.untilMs[slot] as number
   return ranks[slot] === RANK.unreachable ? (sinceMs[slot] as number) + LOST_MS : Infinity
@@ -157,7 +164,7 @@ export function expectVerdict(m: Membership, slot: Slot): void {
   m.verdictMs = Math.min(m.verdictMs, verdictMsOf(m.members, slot))
 }
 
-/** The connected peers that the hash assigns to this peer. */
+/** Returns the connected peers that rendezvous hashing assigns to this peer for frequent probes. */
 export function watchedOf(m: Membership): PeerId[] {
   if (m.watched !== undefined) return m.watched
   const { roster, self } = m.members
@@ -181,7 +188,10 @@ export const isFar = ({ layout, self }: Membership, peer: PeerId): boolean =>
 export const chosenOf = (m: Membership): Chosen | undefined =>
   (m.chosen ??= m.layout && choose(m.layout, (peer) => rankOf(m.members, peer), m.connected))
 
-/** This site has lost a peer of another one. More may be gone with the same link, and no probe is due for them. */
+/**
+ * Probes all connected peers of other sites, after this site has lost one such peer. More may be gone with the same
+ * link, and no probe is due for them.
+ */
 export function sweep(m: Membership): void {
   if (m.nowMs - m.sweptMs < SWEEP_MS) return
   m.sweptMs = m.nowMs
@@ -192,7 +202,7 @@ export function sweep(m: Membership): void {
 export const dropped = (m: Membership, peer: PeerId): boolean =>
   m.nowMs - (m.droppedMs.get(peer) ?? -Infinity) < DROPPED_MS
 
-/** Lifeguard's local health: worse after a fault of this peer, better after each answered probe. */
+/** Changes Lifeguard's local health, which gets worse after a fault of this peer, better after each answered probe. */
 export function adjustHealth(m: Membership, change: number): void {
   m.health = Math.max(0, Math.min(HEALTH_MAX, m.health + change))
 }

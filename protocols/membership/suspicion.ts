@@ -5,12 +5,12 @@
 import { CONFIRMATIONS_MAX, PROBE_MS, SUSPICION_PERIODS, SUSPICION_STRETCH_MAX } from '../limits.ts'
 import { NO_SLOT, type Slot } from './roster.ts'
 
-/** By slot; they mean something only for suspects. */
+/** The suspicions, in arrays that are indexed by slot. The values are valid only for suspects. */
 export type Suspicions = {
   readonly untilMs: Float64Array
   /** The estimated size of the mesh when the suspicion began, this peer and the suspect included. */
   readonly peers: Uint16Array
-  /** ACCUSERS for each: the first one, then those that confirmed, as many as have an effect; then NO_SLOT. */
+  /** ACCUSERS entries for each slot: the first accuser, then the peers whose confirmations had an effect, then NO_SLOT. */
   readonly accusers: Int16Array
 }
 
@@ -41,7 +41,7 @@ export function confirm({ accusers, peers, untilMs }: Suspicions, slot: Slot, by
   return true
 }
 
-/** The suspect gets the shortest time, from `fromMs` on, and further confirmations have no effect. */
+/** Gives a suspect the shortest timeout, counted from `fromMs`. Further confirmations have no effect. */
 export function confirmFully(all: Suspicions, slot: Slot, fromMs: number): void {
   all.untilMs[slot] = Math.min(
     all.untilMs[slot] as number,
@@ -56,7 +56,11 @@ export function lastAccuser({ accusers }: Suspicions, slot: Slot): Slot {
   return accusers[at] as Slot
 }
 
-/** @param moved The new slots, by the old ones. An accuser that was removed is replaced by the suspect, so that their number stays. */
+/**
+ * Copies a suspicion to a new roster. A removed accuser is replaced by the suspect, so that the number of accusers
+ * stays the same.
+ * @param moved The new slot for each old slot.
+ */
 export function copySuspicion(from: Suspicions, old: Slot, to: Suspicions, moved: readonly Slot[]): void {
   const slot = moved[old] as Slot
   to.untilMs[slot] = from.untilMs[old] as number
@@ -77,7 +81,10 @@ export function boundsOf(peers: number): Bounds {
   return { minMs, maxMs: minMs * SUSPICION_STRETCH_MAX, confirmationsMax }
 }
 
-/** Falls from the longest timeout without confirmations to the shortest with all of them, logarithmically. */
+/**
+ * Returns the timeout of a suspicion. It falls logarithmically from `maxMs` without confirmations to `minMs` with all
+ * of them.
+ */
 export function timeoutMs(confirmations: number, { confirmationsMax, minMs, maxMs }: Bounds): number {
   if (confirmationsMax < 1) return minMs
   const share = Math.log(confirmations + 1) / Math.log(confirmationsMax + 1)

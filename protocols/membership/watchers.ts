@@ -1,4 +1,4 @@
-/** Which peers probe a member often. */
+/** Chooses which peers probe a member often. */
 import { weightOf } from '../rendezvous.ts'
 
 /**

@@ -1,9 +1,10 @@
 /**
- * How much of a migration stream may be on its way: the throughput times the quickest acknowledgement, and a queue. What a guest leaves for its
- * pause waits behind all of it, so the queue is short when a pause is near; until then it is long, because the link must not run empty while
- * either host works on pages that need nearly no bytes. The channel below may take a MiB at once and knows nothing of this.
+ * Computes how much of a migration stream may be in flight: the throughput times the shortest acknowledgement time,
+ * plus a queue. The pages that are left when the guest pauses wait behind all of it, so the queue is short when the
+ * pause is near. Until then the queue is long, because the link must not run empty while either host works on pages
+ * that need nearly no bytes. The underlying channel may accept a MiB at once, and knows nothing of this limit.
  *
- * The throughput is measured as for bulk sockets (protocols/bulk/congestion-window.ts). It may be that of a busy source, so
+ * The throughput is measured as for bulk sockets (protocols/bulk/congestion-window.ts). A busy source may limit it, so
  * more is sent as long as acknowledgements show no queue.
  */
 import {
@@ -16,25 +17,34 @@ import { MIGRATION_STREAM_FLIGHT_BYTES_MAX, MIGRATION_STREAM_FLIGHT_BYTES_MIN } 
 
 export type Flight = {
   readonly throughput: CongestionWindow
-  /** From sending a frame to the news that it is used. Of this channel: another one may take another path. */
+  /**
+   * The shortest time from sending a frame to the acknowledgement that it was applied. It holds for this channel only,
+   * because another channel may take another path.
+   */
   quickestMs: number
-  /** Of the last frames, smoothed. */
+  /** The smoothed acknowledgement time of the last frames. */
   tripMs: number
 }
 
-/** Before the first acknowledgement. */
+/** The acknowledgement time that is assumed until the first acknowledgement arrives. */
 const FIRST_MS = 100
 export const QUEUE_MS = {
-  /** In this time a codec gets through 20 MiB of memory. */
+  /** The queue while the pause is far off. In this time a codec processes 20 MiB of memory. */
   long: 500,
-  /** With less the link runs empty while a host is busy. */
+  /** The queue when the pause is near. With a shorter queue the link runs empty while a host is busy. */
   short: 20,
 }
-/** By which more is tried. What the link does not carry of it is queue, until acknowledgements show that. */
+/**
+ * The factor by which the sender probes for more throughput. Data that the link cannot carry builds a queue until the
+ * acknowledgements show it.
+ */
 const GAIN = { long: 2, short: 1.2 }
-/** While the guest is paused: all that most guests leave, so that it does not wait for a round trip after each part. */
+/**
+ * The window while the guest is paused. It holds all remaining pages of most guests, so that the downtime does not grow
+ * by a round trip for each part.
+ */
 export const PAUSED_FLIGHT_BYTES = 2 * 1024 ** 2
-/** Acknowledgements vary with the work of the destination. */
+/** A margin on the acknowledgement time, which varies with the work of the destination. */
 const SLACK = 1.1
 
 export const newFlight = (): Flight => ({
@@ -43,7 +53,7 @@ export const newFlight = (): Flight => ({
   tripMs: 0,
 })
 
-/** Bytes a ms that may be sent. */
+/** Returns the rate at which the stream may send, in bytes per ms. */
 export function speedOf({ throughput: { speeds }, quickestMs, tripMs }: Flight, queueMs: number): number {
   const hasQueue = tripMs > quickestMs + QUEUE_MS.short / 2
   return Math.max(...speeds) * (hasQueue ? 1 : queueMs === QUEUE_MS.short ? GAIN.short : GAIN.long)
@@ -58,7 +68,7 @@ export function flightBytesMax(flight: Flight, queueMs: number): number {
   )
 }
 
-/** A frame is sent while nothing else is on its way. */
+/** Records that a frame is sent while nothing else is in flight. */
 export const startFlight = (flight: Flight, nowMs: number): void => startSending(flight.throughput, nowMs)
 
 export function land(flight: Flight, bytes: number, sentMs: number, nowMs: number): void {

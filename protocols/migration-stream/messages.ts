@@ -1,5 +1,6 @@
 /**
- * The memory and the changed blocks of a guest that moves while it runs, over a way that outlives its channels.
+ * The migration stream carries the memory and the changed disk blocks of a guest during a live move. It outlives the
+ * channels that it uses.
  *
  *   source                                destination
  *   hello {m, life, known} ────────────▶               first on each channel
@@ -8,8 +9,8 @@
  *                   ◀─────────────────── at …          after each, and every MIGRATION_STREAM_BEAT_MS
  *   bye             ◀──────────────────▶               the migration stream has ended, and why
  *
- * When a channel closes, the source opens another one and sends again what has not arrived. The migration stream ends when
- * either process has lost its state.
+ * When a channel closes, the source opens another one and sends again what has not arrived. The migration stream ends
+ * when either process has lost its state.
  */
 import { codec } from '../codec.ts'
 import {
@@ -27,21 +28,22 @@ const FAILURE_BYTES_MAX = 8 * 1024
 
 const shape = tagged({
   hello: record({
-    /** Names the attempt. */
+    /** The id of this attempt of the move. */
     m: text(64, 1),
-    /** Drawn for each migration stream: another one of the same move cannot continue it. */
+    /** A random number for each migration stream, so that another stream of the same move cannot continue it. */
     life: number,
-    /** Memory for earlier versions of pages, on either end (migration/ram/encoder.ts). */
+    /** The size of the cache for earlier versions of pages, on either end (migration/ram/encoder.ts). */
     versionBytes: integer(0, MIGRATION_STREAM_VERSIONS_BYTES_MAX),
     /** The last migration stream of this guest that the source has taken part in. */
     known: optional(text(64, 1)),
   }),
   /**
-   * Frames before `arrived` have arrived, those before `used` are where they belong. `isKnown`: the destination has what the migration stream
-   * `known` has left, so both ends begin with it.
+   * Acknowledges that the frames before `arrived` have arrived, and that the frames before `used` are applied.
+   * `isKnown` means that the destination still has the pages of the migration stream `known`, so both ends start with
+   * them.
    */
   at: record({ arrived: number, used: number, isKnown: optional(boolean) }),
-  /** A frame of migration/ram/frame.ts. The last one ends the memory. */
+  /** Guest memory as a frame of migration/ram/frame.ts. The last such frame ends the memory. */
   memory: record({ number, data: bytes(FRAME_BYTES_MAX) }),
   /** A part of a disk, as differences from its image (migration/live/disk-difference.ts). */
   blocks: record({
@@ -51,13 +53,13 @@ const shape = tagged({
     length: integer(1, FRAME_BYTES_MAX),
     data: bytes(FRAME_BYTES_MAX),
   }),
-  /** Everything was sent. It is used once the destination has loaded and synced it. */
+  /** The source has sent everything. This frame counts as `used` once the destination has loaded and synced all data. */
   finish: record({ number }),
-  /** A failure, as in an answer to a request. */
+  /** Ends the stream with a failure, which is encoded as in an answer to a request. */
   bye: record({ failure: bytes(FAILURE_BYTES_MAX) }),
 })
 
 export type StreamMessage = Of<typeof shape>
-/** What is numbered, and sent again. */
+/** The messages that are numbered, and are sent again if their channel closes. */
 export type StreamFrame = Extract<StreamMessage, { number: number }>
 export const streamMessage = codec('passage', shape, FRAME_BYTES_MAX)

@@ -1,11 +1,12 @@
 /**
- * The destination's end of migration streams: one for each move that is expected here. Hands over each frame once, in order, and the
- * next one when the last is used.
+ * The destination's end of migration streams: one for each move that is expected here. It delivers each frame once and
+ * in order, after the previous frame is *used*, which means applied to the guest's memory or disks.
  *
  *   expected ──hello──▶ begun ⇄ away (the channel closed) ──finish is used──▶ finished
  *       └───────────────────┴──closed, refused, another migration stream──▶ failed
  *
- * The last MIGRATION_STREAMS_KEPT that have ended are remembered, because the news of it may be lost with a channel.
+ * The last MIGRATION_STREAMS_KEPT streams that have ended are remembered, because the message about a stream's end may
+ * be lost with a channel.
  */
 import type { Clock, Timer } from '../clock.ts'
 import { type Failure, failureOf } from '../errors.ts'
@@ -28,22 +29,25 @@ type Ports = { readonly transport: Transport; readonly clock: Clock }
 type Order = { readonly m: string; readonly peer: PeerId; readonly bytesPerSecond?: number | undefined }
 
 type Events = {
-  /** The source has begun. @returns Whether both ends know what the migration stream `known` has left */
+  /**
+   * Called when the source has begun the stream.
+   * @returns Whether both ends still have the pages of the earlier migration stream `known`.
+   */
   begun(versionBytes: number, known: string | undefined): boolean
-  /** Call `done` when the frame is used; a failure ends the migration stream. */
+  /** Receives a frame. Call `done` once the frame is applied. A failure ends the migration stream. */
   frame(frame: StreamFrame, done: Done<void>): void
-  /** Called at most once, and not after `close`. */
+  /** Reports that the stream has failed. It is called at most once, and not after `close`. */
   failed(failure: Failure): void
 }
 
-/** A source has no more in flight than this, and one frame. */
+/** The most bytes of received frames that wait to be applied. A correct source never has more in flight. */
 const WAITING_BYTES_MAX = 2 * MIGRATION_STREAM_FLIGHT_BYTES_MAX + 2 * FRAME_BYTES_MAX
 
 export const CLOSED: Failure = { code: 'CANCELLED', what: 'the transfer of the running guest' }
 
 export class StreamReceiver {
   readonly #ports: Ports
-  /** By move, the oldest first. */
+  /** The incoming streams by move, the oldest first. */
   readonly #arrivals = new Map<string, Arrival>()
 
   constructor(ports: Ports) {
@@ -51,7 +55,7 @@ export class StreamReceiver {
     ports.transport.serve(PROTOCOL, { channel: (_, channel) => this.#greet(channel) })
   }
 
-  /** Replaces an earlier one of the move. */
+  /** Expects the migration stream of a move, and ends any earlier stream of that move. */
   expect(order: Order, on: Events): { close(why?: Failure): void } {
     this.#arrivals.get(order.m)?.fail(CLOSED)
     this.#arrivals.delete(order.m)
@@ -114,7 +118,7 @@ class Arrival {
   greet(channel: Channel, { life, versionBytes, known }: StreamMessage & { kind: 'hello' }): void {
     const isNew = this.#life === undefined && !this.isOver
     if (!isNew && life !== this.#life) {
-      // What has arrived of the first one cannot be taken back.
+      // A second stream of the same move fails both, because the data of the first stream cannot be taken back.
       this.fail(CLOSED)
       return refuse(channel, this.#failure ?? CLOSED)
     }
@@ -135,7 +139,7 @@ class Arrival {
       return this.lose(channel)
     }
     const bytes = 'data' in message ? message.data.length : 0
-    // Frames that had arrived before the last channel closed.
+    // Ignores a repeated frame that had arrived before the last channel closed.
     if (message.number < this.#arrived) return
     if (message.number > this.#arrived || this.#waitingBytes > WAITING_BYTES_MAX)
       return this.fail({ code: 'FRAME_INVALID', at: 'passage', expected: `frame ${this.#arrived}` })
@@ -152,7 +156,10 @@ class Arrival {
     channel.close()
   }
 
-  /** For the code that expected the migration stream: `failed` is not called then. A migration stream whose last frame is in use still finishes. */
+  /**
+   * Ends the stream on behalf of the code that expected it, without calling `failed`. A stream whose last frame is
+   * being applied still finishes.
+   */
   close(why: Failure): void {
     this.#isClosed = true
     if (this.#using?.kind !== 'finish') this.fail(why)
@@ -195,7 +202,7 @@ class Arrival {
     })
   }
 
-  /** Tells the source how far everything is, and that this peer lives. */
+  /** Acknowledges the frames that have arrived and were applied. The message repeats as a heartbeat. */
   #report(): void {
     this.#beat?.cancel()
     if (this.#channel === undefined) return

@@ -1,5 +1,6 @@
 /**
- * The source's end of a migration stream: numbers frames, keeps them until they are used, and opens a new channel when one closes.
+ * The source's end of a migration stream: numbers frames, keeps them until the destination has applied (*used*) them,
+ * and opens a new channel when one closes.
  *
  *   away ──open, hello──▶ greeting ──at──▶ open ──closed, silent──▶ away
  *
@@ -40,11 +41,11 @@ type Order = {
 }
 
 type Events = {
-  /** The destination has answered for the first time. */
+  /** Called when the destination answers for the first time. */
   met(isKnown: boolean): void
-  /** Frames were used: there may be room for more. */
+  /** Called when the destination has applied frames, so the window may allow more. */
   used(): void
-  /** Called at most once, and not after `close`. */
+  /** Reports that the stream has failed. It is called at most once, and not after `close`. */
   failed(failure: Failure): void
 }
 
@@ -53,7 +54,7 @@ type Kept = { readonly frame: Uint8Array; sentMs: number }
 /** A frame without its number. */
 type Body<F = StreamFrame> = F extends StreamFrame ? Omit<F, 'number'> : never
 
-/** Failures of `open` that another attempt does not mend. */
+/** The failures of `open` for which a retry is useless. */
 const FINAL: ReadonlySet<Failure['code']> = new Set(['UNSUPPORTED', 'STOPPING'])
 
 /** The delay beyond the quickest acknowledgement that `landsSoon` accepts. It allows for a short queue and a busy destination. */
@@ -63,13 +64,13 @@ export class StreamSender {
   readonly #ports: Ports
   readonly #order: Order
   readonly #on: Events
-  /** Not used yet; the first one has the number `#used`. */
+  /** The frames that the destination has not applied yet. The first has the number `#used`. */
   readonly #kept: Kept[] = []
   #keptBytes = 0
   #used = 0
   #arrived = 0
   #channel: Channel | undefined
-  /** The destination has told where to continue. */
+  /** Whether the destination has said on this channel at which frame to continue. */
   #isOpen = false
   #isMet = false
   #flight: Flight = newFlight()
@@ -88,17 +89,17 @@ export class StreamSender {
     this.#connect()
   }
 
-  /** Whether more may be sent. What is sent without room is kept as well. */
+  /** Whether the window allows more frames. A frame that is sent beyond the window is still accepted. */
   get hasRoom(): boolean {
     return this.#keptBytes < Math.max(this.#flightBytesMin, flightBytesMax(this.#flight, this.#queueMs))
   }
 
-  /** From now on as little as possible waits on the way. */
+  /** Switches to a short queue, so that little data is in flight when the guest pauses. */
   shorten(): void {
     this.#queueMs = QUEUE_MS.short
   }
 
-  /** From now on nothing is gained by holding frames back. */
+  /** Widens the window for a paused guest, because holding frames back then gains nothing. */
   hurry(): void {
     this.#flightBytesMin = PAUSED_FLIGHT_BYTES
   }
@@ -108,17 +109,17 @@ export class StreamSender {
     return speedOf(this.#flight, this.#queueMs)
   }
 
-  /** From sending a frame to the news that it is used. */
+  /** The shortest time from sending a frame to the acknowledgement that it was applied. */
   get quickestTripMs(): number {
     return this.#flight.quickestMs
   }
 
-  /** Most of what is not used yet has arrived. */
+  /** Whether the destination is the bottleneck: most of the frames that it has not applied have already arrived. */
   get isDestinationBehind(): boolean {
     return this.#arrived - this.#used > this.#kept.length / 2
   }
 
-  /** Everything that was sent is used. */
+  /** Whether the destination has applied every frame that was sent. */
   get isIdle(): boolean {
     return this.#kept.length === 0
   }
@@ -144,7 +145,7 @@ export class StreamSender {
     this.#keptBytes += frame.length
   }
 
-  /** Tells the destination why, if it can be reached. */
+  /** Ends the stream, and tells the destination why if a channel is open. */
   close(failure: Failure): void {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -190,7 +191,7 @@ export class StreamSender {
     this.#watch()
   }
 
-  /** A cut link may close a channel only after minutes. */
+  /** Reconnects when the destination's heartbeats stop, because a cut link may close the channel only after minutes. */
   #watch(): void {
     this.#timer = this.#ports.clock.after(MIGRATION_STREAM_BEAT_MS, () => {
       if (this.#ports.clock.nowMs() - this.#heardMs > MIGRATION_STREAM_SILENCE_MS) this.#lose()

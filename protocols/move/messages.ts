@@ -27,18 +27,22 @@ export const PROTOCOL = '/godwit/move/1'
 
 const counter = integer(0, 2 ** 52)
 
-/** The most that the destination receives for this move; absent: no limit. Older versions ignore it. */
+/**
+ * The highest rate at which the destination receives data for this move. Without it there is no limit. Older versions
+ * ignore it.
+ */
 const bytesPerSecond = optional(number(RATE_BYTES_PER_S_MIN, RATE_BYTES_PER_S_MAX))
 
 /**
- * Number of the images that a destination fetches while the guest runs, each time as they are then; 0 or absent for those that
- * the disks began from. A destination that does not name it, as in the first release, fetches no later ones.
+ * The number of a pre-copy round, in which the destination fetches the current images of the disks while the guest
+ * runs. It is 0 or absent for the images that the disks were created from. A destination that does not echo it, as in
+ * the first release, fetches no later rounds.
  */
 const round = optional(counter)
 
 /**
- * What the downloads of a move have cost together; never decreases. `fetchedBytes`: the part of `dedupBytes` that has arrived.
- * `since`: when the destination began to count, by its clock; it begins again after a restart.
+ * The total cost of a move's downloads, which never decreases. `fetchedBytes` is the part of `dedupBytes` that has
+ * arrived. `since` is when the destination began to count, by its own clock. The count starts again after a restart.
  */
 const cost = record({
   doneBytes: counter,
@@ -61,11 +65,14 @@ export const NO_COST: Cost = {
   sources: 0,
 }
 
-/** An older destination does not report it. For the last disk of a download it follows from the other figures. */
+/**
+ * Returns `fetchedBytes`, which an older destination does not report. For the last disk of a download it follows from
+ * the other figures.
+ */
 export const fetchedBytesOf = ({ fetchedBytes, dedupBytes, doneBytes, totalBytes }: Cost): number =>
   fetchedBytes ?? Math.max(0, dedupBytes - (totalBytes - doneBytes))
 
-/** The cost of two pulls, one after the other. */
+/** Returns the total cost of two consecutive downloads. */
 export const addCosts = (a: Cost, b: Cost): Cost => ({
   doneBytes: a.doneBytes + b.doneBytes,
   totalBytes: a.totalBytes + b.totalBytes,
@@ -79,21 +86,22 @@ export const addCosts = (a: Cost, b: Cost): Cost => ({
   ...(a.since !== undefined && { since: a.since }),
 })
 
-/** The most that x86-64 allows. */
+/** The most physical address bits that x86-64 allows. */
 export const ADDRESS_BITS_MAX = 52
-/** By their names in QEMU, of which 10.0 knows 390. */
+/** A list of CPU features by their names in QEMU. QEMU 10.0 knows 390 features. */
 const features = list(text(64), 1_024)
 const cpu = record({
   model: text(64),
   vendor: text(64, 0),
-  /** Of a physical address. */
+  /** The number of bits of a physical address. */
   addressBits: integer(0, 64),
   features,
 })
 
 /**
- * What runs the guest on the source; absent when that cannot send it while it runs. `machine`, QEMU's machine type, and `cpu` are as
- * the guest has them; both are absent in earlier versions. `cards`: features of its network cards that some hosts lack.
+ * The hypervisor that runs the guest on the source. It is absent if the guest cannot move live. `machine` (QEMU's
+ * machine type) and `cpu` describe the running guest, and earlier versions send neither. `cards` lists the features of
+ * the guest's NICs that some hosts lack.
  */
 export const engine = record({
   driver: clipped(16),
@@ -104,7 +112,10 @@ export const engine = record({
 })
 export type Engine = Of<typeof engine>
 
-/** What guests can have on a host. `cpu`: the best one. `models`: the features that the host lacks of each CPU model that it knows; absent where every model runs. */
+/**
+ * The virtual hardware that a host can give its guests. `cpu` is the best CPU that it can provide. `models` lists for
+ * each known CPU model the features that the host lacks, and is absent if every model runs.
+ */
 export const platform = record({
   driver: clipped(16),
   version: clipped(32),
@@ -115,7 +126,8 @@ export const platform = record({
 export type Platform = Of<typeof platform>
 
 /**
- * What has to succeed at the destination. Else the VM moves back, unless it `stays`; `bridges` have these names at the source.
+ * The checks that must pass at the destination. If they fail, the VM moves back unless `stays` is set. `bridges` gives
+ * the names that the bridges have at the source.
  */
 const checks = record({
   list: list(text(CHECK_LENGTH_MAX), CHECKS_MAX),
@@ -126,13 +138,14 @@ export type Checks = Of<typeof checks>
 
 const minute = integer(0, 24 * 60)
 /**
- * What the operator asked for. The source stores it; the destination remembers it for a source of an earlier version, which does not.
+ * The options that the operator gave for the move. The source stores them. The destination remembers them for a source
+ * of an earlier version, which does not.
  *
- *   mode         `auto`: the guest runs meanwhile where both ends can do that. `warm`: it is paused once its memory has crossed once
+ *   mode         `auto`: live if both ends support that. `warm`: the guest is paused once its memory has crossed once
  *   after        moves from the same site whose guests change hosts first
  *   window       minutes of the day, by the source's wall clock, between which the guest changes hosts
- *   pauseMsMax   the longest pause of a guest that runs meanwhile
- *   ifBusy       for a guest that changes its memory faster than the link carries it: let it, slow it down, pause it, or give up
+ *   pauseMsMax   the longest downtime of a live move
+ *   ifBusy       for a guest that changes its memory faster than the link carries it: wait, slow it down, pause it, or give up
  *   checks       whether the VM does its work at the destination
  */
 export const wishes = record({
@@ -145,21 +158,27 @@ export const wishes = record({
 })
 export type MoveOptions = Of<typeof wishes>
 
-/** Number of an attempt to carry the guest while it runs. */
+/** The number of an attempt to migrate the running guest. */
 const attempt = counter
 
-/** Where the destination's QEMU listens for that of the source, and the key of this attempt. */
+/** The address at which the destination's QEMU listens for the source's QEMU, and the key of this attempt. */
 const direct = record({ host: text(64), port: integer(1, 65_535), key: text(64, 64) })
 export type DirectAddress = Of<typeof direct>
 
-/** A guest that must not simply run at its destination, though its VM is wanted running: it is paused, asleep, or has shut itself down. */
+/**
+ * The power state on arrival of a guest that must not simply run, although its VM should be running: the guest is
+ * paused, is asleep, or has shut itself down.
+ */
 export const rest = oneOf('paused', 'asleep', 'off')
 export type Rest = Of<typeof rest>
 
 /** The sender's wall clock. From it the source learns how far apart the two clocks are (migration/move/downtime.ts). */
 const wallMs = optional(counter)
 
-/** When the guest first ran at the destination, by its wall clock, and whether it went on from its memory or booted. */
+/**
+ * When the guest first ran at the destination, by the destination's wall clock. `isWoken` means that it resumed from
+ * its memory rather than booted.
+ */
 export const began = record({ atMs: counter, isWoken: boolean })
 export type Began = Of<typeof began>
 
@@ -177,8 +196,8 @@ const terms = withVmRecord({
   images: diskState,
   bytesPerSecond,
   /**
-   * The generation of the owning group, as the source knows it: the offer is valid only in it
-   * (node/state/move-offers.ts).
+   * The generation of the Raft group that decides the move, as the source knows it. The offer is valid only in that
+   * generation (node/state/move-offers.ts).
    */
   generation: optional(counter),
 })
@@ -199,14 +218,15 @@ const shape = tagged({
     m: ulid,
     phase: known('fetching', 'seeding', 'preparing', 'taking'),
     cost,
-    /** What the destination does besides downloading. Older versions ignore it. */
+    /** The destination's work on disks or memory besides downloading. Older versions ignore it. */
     work: optional(diskWork),
-    /** Why the guest did not start, after the take. */
+    /** Why the guest did not start after the destination had taken the VM. */
     startFailure: optional(clipped(300)),
   }),
   /**
-   * Destination → source: all images are fetched and verified. `whyCold`: why it cannot take the guest while it runs; empty when
-   * it can, absent in earlier versions. `wishes`: as the first `seed` named them. `keepsRest`: it understands `rest`.
+   * Destination → source: all images are fetched and verified. `whyCold` says why the destination cannot take the guest
+   * live. It is empty if it can, and absent in earlier versions. `wishes` repeats the options of the first `seed`.
+   * `keepsRest` means that the destination understands the field `rest`.
    */
   seeded: record({
     m: ulid,
@@ -217,9 +237,15 @@ const shape = tagged({
     keepsRest: optional(boolean),
     wallMs,
   }),
-  /** Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`. `mayBeDirect`: the source can send it to a `direct` address. */
+  /**
+   * Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`.
+   * `mayBeDirect` means that the source can send the memory to a `direct` address.
+   */
   'make-ready': record({ ...terms, attempt, mayBeDirect: optional(boolean) }),
-  /** Destination → source: the machine waits. `acceptsInFlight`: it understands that field of `hand-over`. */
+  /**
+   * Destination → source: the machine waits for the guest's memory. `acceptsInFlight` means that the destination
+   * understands `isInFlight` of `hand-over`.
+   */
   awaiting: record({
     m: ulid,
     attempt,
@@ -229,20 +255,24 @@ const shape = tagged({
   }),
   /**
    * Source → destination: the guest is stopped, the source's promise is on disk, and these are the guest's disks. Only
-   * a committed cancellation of m undoes it. Repeated until the outcome is known. `isFinal`: the images were captured after the
-   * guest's end, even if a `make-ready` has named the same ones.
+   * a committed cancellation of the move undoes the offer. Repeated until the outcome is known. `isFinal` means that
+   * the images were captured after the guest stopped, even if a `make-ready` has named the same ones.
    */
   offer: record({ ...terms, isFinal: optional(boolean) }),
   /**
-   * The same for a guest whose memory the destination holds. The images lack what the guest wrote last, which came with
-   * its memory. `isInFlight`: the last of the memory may arrive after this message, and the destination takes the VM then.
+   * Source → destination: like `offer`, for a guest whose memory the destination holds. The images lack what the guest
+   * wrote last, which came with its memory. With `isInFlight` the last of the memory may arrive after this message, and
+   * the destination takes the VM then.
    */
   'hand-over': record({ ...terms, attempt, isInFlight: optional(boolean) }),
-  /** Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes`: as in `seeded`. */
+  /**
+   * Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes` is
+   * as in `seeded`.
+   */
   running: record({ m: ulid, cost, wishes: optional(wishes), began: optional(began), wallMs }),
   /**
-   * Destination → source: the move is impossible. The source cancels m in the log of the owning group. `mayRepeat`: another attempt
-   * may succeed at once.
+   * Destination → source: the move is impossible. The source cancels it in the log of the group that decides the move.
+   * `mayRepeat` means that an immediate retry may succeed.
    */
   refused: record({ m: ulid, why: clipped(300), mayRepeat: optional(boolean) }),
 })

@@ -1,7 +1,7 @@
 /**
- * Adds committed entries to a log, whichever peer they come from. So peers outside a group follow its log, and members
- * that hear no leader (protocols/follow/). It is a member's log all the same: a peer that becomes a member continues
- * with it.
+ * Adds committed entries to a log, whichever peer they come from. Peers outside a group, and members that hear no
+ * leader, follow the log in this way (protocols/follow/). The result is an ordinary member's log, so a peer that
+ * becomes a member continues with it.
  *
  * This is safe because a committed entry is in the log of every later leader (leader completeness), so a different
  * entry in its place here was never committed. Nothing is acknowledged and no vote is given. The term rises to the
@@ -14,7 +14,7 @@ import type { Raft } from './state.ts'
 import type { Entry, Snapshot } from './types.ts'
 import { appendToLog } from './writes.ts'
 
-/** Takes consecutive entries. Known entries, and entries behind a gap, change nothing. */
+/** Appends consecutive committed entries. Entries that are already known, or that follow a gap, change nothing. */
 export function learn(raft: Raft, entries: readonly Entry[]): void {
   const { log } = raft
   const news = entries.filter(({ index }) => index > log.commit)
@@ -26,7 +26,7 @@ export function learn(raft: Raft, entries: readonly Entry[]): void {
   log.commit = last.index
 }
 
-/** Replaces the log, unless the log has the snapshot's last entry. */
+/** Replaces the log by a snapshot. If the log already has the snapshot's last entry, only the commit index advances. */
 export function learnSnapshot(raft: Raft, snapshot: Snapshot): void {
   const { log } = raft
   const { index, term } = snapshot
@@ -36,7 +36,8 @@ export function learnSnapshot(raft: Raft, snapshot: Snapshot): void {
 }
 
 /**
- * @returns False for the leader of that term or a later one: it has all committed entries, and its log is append-only.
+ * Raises this member's term to `term`. Returns false if this member leads that term or a later one, because a leader
+ * has all committed entries and its log is append-only.
  */
 function raiseTerm(raft: Raft, term: number): boolean {
   if (term > raft.term) becomeFollower(raft, term, '')

@@ -18,8 +18,9 @@ import type { Configuration, ConfigurationChange, SingleChange } from './types.t
 export type Outcome = { readonly configuration: Configuration } | { readonly refused: string }
 
 /**
- * The configuration after an entry. Several changes, or an explicit request, make it joint; no changes leave a joint
- * one. An empty configuration takes the changes as they are, because it has no members to agree.
+ * Returns the configuration after a change entry. Several changes, or an explicit request, enter a joint configuration,
+ * and an empty list of changes leaves it. An empty configuration takes the changes as they are, because it has no
+ * members to agree.
  */
 export function changed(before: Configuration, { transition, changes }: ConfigurationChange): Outcome {
   if (transition === 'auto' && changes.length === 0) return leaveJoint(before)
@@ -28,7 +29,10 @@ export function changed(before: Configuration, { transition, changes }: Configur
   return enterJoint(before, transition !== 'explicit', changes)
 }
 
-/** With at most one voter added or removed, any old majority shares a member with any new one. */
+/**
+ * Applies a change without joint consensus. With at most one voter added or removed, any old majority shares a member
+ * with any new one.
+ */
 export function simple(before: Configuration, changes: readonly SingleChange[]): Outcome {
   if (isJoint(before)) return { refused: "can't apply simple config change in joint config" }
   const after = applied(before, changes)
@@ -42,7 +46,10 @@ export function simple(before: Configuration, changes: readonly SingleChange[]):
   return checked(after)
 }
 
-/** `autoLeave`: the leader proposes to leave as soon as the change is applied; otherwise the client has to. */
+/**
+ * Enters a joint configuration. With `autoLeave` the leader proposes to leave it as soon as the change is applied.
+ * Otherwise the client has to.
+ */
 export function enterJoint(
   before: Configuration,
   autoLeave: boolean,
@@ -81,7 +88,8 @@ function one(before: Configuration, { kind, peer: member }: SingleChange): Confi
     case 'remove-node':
       return without(before, member)
     case 'update-node':
-      // Announces a change of the member itself, such as its address, which is not part of the configuration.
+      // `update-node` announces a change of the member itself, such as its address, which is not part of the
+      // configuration.
       return before
   }
 }
@@ -91,7 +99,10 @@ function withVoter(before: Configuration, member: MemberId): Configuration {
   return { ...rest, voters: sorted([...rest.voters, member]) }
 }
 
-/** A member that is still an outgoing voter becomes a learner when the joint configuration is left. */
+/**
+ * Makes a member a learner. A member that is still an outgoing voter becomes a learner when the joint configuration is
+ * left.
+ */
 function withLearner(before: Configuration, member: MemberId): Configuration {
   const rest = without(before, member)
   const list = rest.votersOutgoing.includes(member) ? 'learnersNext' : 'learners'
@@ -116,7 +127,7 @@ function checked(outcome: Outcome): Outcome {
   return fault === undefined ? outcome : { refused: fault }
 }
 
-/** The invariant that a configuration breaks, if any; also checks configurations from other peers. */
+/** Returns the invariant that a configuration breaks, if any. It also validates configurations from other peers. */
 export function faultOf(configuration: Configuration): string | undefined {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration
   for (const member of learnersNext) {
@@ -131,7 +142,7 @@ export function faultOf(configuration: Configuration): string | undefined {
   return autoLeave ? 'AutoLeave must be false when not joint' : undefined
 }
 
-/** As in etcd's logs: `voters=(1 2 3)&&(1 2) learners=(4) learners_next=(2) autoleave`. */
+/** Formats a configuration as in etcd's logs: `voters=(1 2 3)&&(1 2) learners=(4) learners_next=(2) autoleave`. */
 export function describeConfiguration(
   { voters, votersOutgoing, learners, learnersNext, autoLeave }: Configuration,
   name: (member: MemberId) => string,

@@ -26,7 +26,7 @@ export const NOBODY: Configuration = {
 
 const changeShape: Shape<ConfigurationChange> = record({
   transition: oneOf('auto', 'implicit', 'explicit'),
-  /** Enough to make every voter a learner and add as many new voters. */
+  /** The list of changes is long enough to make every voter a learner and add as many new voters. */
   changes: list(
     record({ kind: oneOf('add-node', 'add-learner-node', 'remove-node', 'update-node'), peer: memberId }),
     2 * VOTERS_MAX,
@@ -35,8 +35,8 @@ const changeShape: Shape<ConfigurationChange> = record({
 const changeRecord = codec('raft configuration change', changeShape)
 
 /**
- * The data of a `configuration` entry. The change that leaves a joint configuration has no data, so that no size limit
- * stops it.
+ * Encodes the data of a `configuration` entry. The change that leaves a joint configuration has no data, so that no
+ * size limit stops it.
  */
 export const encodeChange = (change: ConfigurationChange): Uint8Array =>
   isLeaveJoint(change) ? new Uint8Array() : changeRecord.encode(change)
@@ -47,21 +47,21 @@ export const decodeChange = (data: Uint8Array): ConfigurationChange =>
 export const isLeaveJoint = ({ transition, changes }: ConfigurationChange): boolean =>
   transition === 'auto' && changes.length === 0
 
-/** Voters of both halves of a joint configuration vote. */
+/** Whether a member is a voter, in either half of a joint configuration. */
 export const isVoter = ({ voters, votersOutgoing }: Configuration, member: MemberId): boolean =>
   voters.includes(member) || votersOutgoing.includes(member)
 
-/** The voters of both halves, in order of ids. */
+/** Returns the voters of both halves of a joint configuration, sorted by id. */
 export const votersOf = once(({ voters, votersOutgoing }) =>
   [...new Set([...voters, ...votersOutgoing])].sort(),
 )
 
-/** All members, in order of ids. */
+/** Returns all members, sorted by id. */
 export const membersOf = once((configuration) =>
   [...new Set([...votersOf(configuration), ...configuration.learners])].sort(),
 )
 
-/** Remembers the result for each configuration: it never changes, and every message asks for it. */
+/** Memoizes a function of a configuration. A configuration never changes, and every message needs the result. */
 function once(
   find: (configuration: Configuration) => readonly MemberId[],
 ): (configuration: Configuration) => readonly MemberId[] {

@@ -21,7 +21,8 @@ type VoteRequest = MessageOf<'MsgVote' | 'MsgPreVote'>
 type VoteResponse = MessageOf<'MsgVoteResp' | 'MsgPreVoteResp'>
 
 export function tickElection(raft: Raft): void {
-  // A sole voter waits for nobody. While its own vote is being written it is a candidate already.
+  // A sole voter campaigns without waiting for a timeout, unless it is already a candidate whose own vote is being
+  // written.
   const alone = isSoleVoter(raft.configuration, raft.config.self)
   const due = alone
     ? raft.role !== 'candidate'
@@ -40,13 +41,17 @@ export function campaign(raft: Raft): void {
   else requestPreVotes(raft)
 }
 
-/** The leader transfers leadership: no pre-vote, because the leader is not lost and expects to be replaced. */
+/**
+ * Campaigns because the leader transfers its leadership. There is no pre-vote, because the leader is not lost and
+ * expects to be replaced.
+ */
 export function handleTimeoutNow(raft: Raft): void {
   if (raft.role === 'follower' && mayCampaign(raft)) requestVotes(raft, true)
 }
 
 export function forgetLeader(raft: Raft): void {
-  // A lease is valid only while followers remember their leader and ignore other candidates.
+  // With lease-based reads the leader is not forgotten, because a lease is valid only while followers ignore other
+  // candidates.
   if (raft.role === 'follower' && raft.config.readOnly !== 'lease-based') setLeader(raft, '')
 }
 
@@ -67,13 +72,13 @@ function requestPreVotes(raft: Raft): void {
   for (const to of others(raft)) send(raft, { kind: 'MsgPreVote', to, term: raft.term + 1, ...end(raft) })
 }
 
-/** Requests leave, and the own vote counts, only when term and vote are durable. */
+/** Starts an election. The requests are sent, and the candidate's own vote counts, only once term and vote are durable. */
 function requestVotes(raft: Raft, transfer: boolean): void {
   becomeCandidate(raft)
   for (const to of others(raft)) sendDurably(raft, { kind: 'MsgVote', to, ...end(raft), transfer })
 }
 
-/** A write is durable: it may contain the candidate's own vote. */
+/** Counts the candidate's own vote if a completed write has made it durable. */
 export function countOwnVote(raft: Raft): void {
   const { role, term, writing, config } = raft
   if (role !== 'candidate' || writing.durable.term !== term || writing.durable.vote !== config.self) return
@@ -89,8 +94,8 @@ export const ignoresVotes = (raft: Raft, request: VoteRequest): boolean =>
   !(request.kind === 'MsgVote' && request.transfer)
 
 /**
- * The request is of this term or, for a pre-vote, of a later one. Learners vote too: they may be voters in a newer
- * configuration.
+ * Answers a vote request of this term or, for a pre-vote, of a later one. Learners vote too: they may be voters in a
+ * newer configuration.
  */
 export function handleVoteRequest(raft: Raft, request: VoteRequest): void {
   const { kind, from: to, term, index, logTerm } = request
@@ -109,7 +114,7 @@ export function handleVoteRequest(raft: Raft, request: VoteRequest): void {
   }
 }
 
-/** `voteResult` ignores the votes of members that are no voters. */
+/** Counts the answer to a vote request. `voteResult` ignores the votes of members that are not voters. */
 export function handleVoteResponse(raft: Raft, response: VoteResponse): void {
   const { kind, from, term, reject } = response
   learnCommit(raft, response)
@@ -127,17 +132,18 @@ const agreed = ({ log }: Raft): { commit: number; commitTerm: number } => ({
 })
 
 /**
- * A voter may know of more committed entries than the candidate, even of its own removal. Its longer log then rejects a
- * candidate that no longer needs its vote, but cannot know that. So a rejection carries the voter's commit index
- * (raft-rs does the same).
+ * Adopts the commit index that a rejected vote carries (raft-rs does the same). A voter may know of more committed
+ * entries than the candidate, even of its own removal. With its longer log it rejects the candidate, which would
+ * otherwise never learn that it does not need this vote.
  */
 function learnCommit({ role, log }: Raft, { commit = 0, commitTerm = 0 }: VoteResponse): void {
   if (role !== 'leader' && commit > log.commit && logs.matches(log, commit, commitTerm)) log.commit = commit
 }
 
 /**
- * The configuration has changed during an election. A candidate without a vote gives up: as a leader it could not
- * propose, and would not notice that it must step down. Any other candidate may have enough votes now.
+ * Counts the votes again after the configuration has changed during an election. A candidate that is not a voter gives
+ * up: as a leader it could not propose, and would not notice that it must step down. Any other candidate may have
+ * enough votes now.
  */
 export function recountVotes(raft: Raft): void {
   if (raft.role !== 'pre-candidate' && raft.role !== 'candidate') return

@@ -59,7 +59,7 @@ type Session = {
   usedMs: number
   /** The client has the answers to all lower serials. */
   acknowledged: number
-  /** Answers as JSON, by serial; empty if too long to be kept. */
+  /** The cached answers as JSON, by serial. An answer that was too long to keep is an empty string. */
   readonly answers: Map<number, string>
 }
 
@@ -67,11 +67,11 @@ export type Envelope<State> = {
   state: State
   /** The agreed time; 0 until the first entry. */
   clockMs: number
-  /** By id, in order of their last use. */
+  /** The client sessions by id, the least recently used first. */
   readonly sessions: Map<number, Session>
   /** The number of kept answers in all sessions, and their length in characters. */
   readonly kept: { answers: number; length: number }
-  /** Undefined while the defaults of limits.ts apply. */
+  /** The group's heartbeat and election timeouts, or undefined while the defaults of limits.ts apply. */
   timing: Timing | undefined
   /** The group's feature level. Fields of later features are not read. */
   level: number
@@ -81,7 +81,10 @@ const counter = integer(0, 2 ** 52)
 const nowMs = counter
 const level = integer(1, 2 ** 16)
 
-/** In ticks. timing.ts derives it from the links. Without a stagger election timeouts are random. */
+/**
+ * A group's timing in ticks, which timing.ts derives from the links. Without `staggerTicks` election timeouts are
+ * random.
+ */
 const timingShape = record({
   heartbeatTicks: integer(1, 2 ** 16),
   electionTicks: integer(1, 2 ** 20),
@@ -89,7 +92,7 @@ const timingShape = record({
 })
 export type Timing = Of<typeof timingShape>
 
-/** The owner of a session. One that an older version opened belongs to the first peer that names itself in it. */
+/** The owner of a session. A session that an older version opened belongs to the first peer that names itself in it. */
 const by = since(SESSION_OWNERS, optional(peerId))
 
 const commandShape = tagged({
@@ -115,9 +118,9 @@ export type Asked = EnvelopeCommand extends infer C
 export const envelopeCommand = codec('envelope command', commandShape, PROPOSAL_BYTES_MAX)
 
 export type Answered<Command> =
-  /** `command` is set only when it took effect now, not for a repeated answer. */
+  /** `command` is set only if this entry carried the command out, and not for a repeated answer. */
   | { readonly kind: 'answer'; readonly outcome: Outcome<unknown>; readonly command?: Command }
-  /** The session has expired: this copy had no effect, but an earlier one may have had. */
+  /** The session has expired. This copy of the command had no effect, but an earlier copy may have had. */
   | { readonly kind: 'expired' }
   /** The command was carried out, but its answer was too long to keep, or was acknowledged. */
   | { readonly kind: 'forgotten' }
@@ -139,7 +142,7 @@ export const newEnvelope = <State>(state: State): Envelope<State> => ({
   level: 0,
 })
 
-/** Applies the entry at `index` to `envelope`. `known`: the feature level of this version. */
+/** Applies the entry at `index` to `envelope`. `known` is the feature level of this version. */
 export function applyEntry<State, Command>(
   envelope: Envelope<State>,
   machine: Machine<State, Command>,
@@ -209,7 +212,7 @@ function perform<State, Command>(
   const answer = command === undefined ? UNREADABLE : machine.apply(state, command, at, clockMs)
   const said = JSON.stringify(answer)
   keep(envelope, session, serial, said.length <= ANSWER_LENGTH_MAX ? said : '')
-  // Parsed again, so that the first answer is the same as every repeated one.
+  // The JSON is parsed again, so that the first answer is the same as every repeated one.
   const outcome = spoken(said)
   return command === undefined ? { kind: 'answer', outcome } : { kind: 'answer', outcome, command }
 }
@@ -236,7 +239,10 @@ function use(
   return session
 }
 
-/** Usually one or two serials among hundreds of answers, so it does not go through all answers. */
+/**
+ * Drops a session's answers with serials below `below`. That is usually one or two among hundreds, so it avoids
+ * scanning all answers.
+ */
 function acknowledge(envelope: Envelope<unknown>, session: Session, below: number): void {
   const { acknowledged: from, answers } = session
   session.acknowledged = below
@@ -248,7 +254,10 @@ function acknowledge(envelope: Envelope<unknown>, session: Session, below: numbe
   }
 }
 
-/** Ends the least recently used sessions with answers while there are too many; never the one in use. */
+/**
+ * Caches an answer. While the cache is too large, it ends the least recently used sessions that have answers, but never
+ * the session in use.
+ */
 function keep(envelope: Envelope<unknown>, inUse: Session, serial: number, answer: string): void {
   const { kept, sessions } = envelope
   inUse.answers.set(serial, answer)
@@ -271,7 +280,7 @@ function end(envelope: Envelope<unknown>, session: Session): void {
   envelope.sessions.delete(session.id)
 }
 
-/** JSON has no `undefined`, so an answer without a value becomes null. */
+/** Parses a cached answer. JSON has no `undefined`, so an answer without a value becomes null. */
 function spoken(said: string): Outcome<unknown> {
   const outcome = JSON.parse(said) as Outcome<unknown>
   return outcome.ok ? ok(outcome.value ?? null) : outcome
@@ -290,16 +299,16 @@ const snapshotShape = record({
   clockMs: counter,
   sessions: list(sessionShape, SESSIONS_MAX),
   timing: optional(timingShape),
-  /** Absent: 0. */
+  /** The group's feature level, which is 0 if absent. */
   level: optional(level),
 })
 const snapshot = codec('envelope', snapshotShape, SNAPSHOT_BYTES_MAX)
-/** The field that every version can read in the snapshots of all later ones. */
+/** Decodes only a snapshot's feature level, which every version can read in the snapshots of all later versions. */
 const levelOf = codec('envelope', record({ level: optional(level) }), SNAPSHOT_BYTES_MAX)
 
 /**
- * The data of a snapshot: the envelope with the state of `machine`. `known` is the feature level of this version;
- * `decode` throws FEATURE_UNKNOWN above it.
+ * Returns the codec for the data of a snapshot: the envelope with the state of `machine`. `known` is the feature level
+ * of this version; `decode` throws FEATURE_UNKNOWN above it.
  */
 export function envelopeCodec<State>(
   machine: Pick<Machine<State, never>, 'state'>,

@@ -7,7 +7,7 @@ import { appendToLog } from './writes.ts'
 export function handleAppend(raft: Raft, message: MessageOf<'MsgApp'>): void {
   const { log } = raft
   const { from: to, index, logTerm, entries, commit } = message
-  // A late message: the committed entries beyond it are in the leader's log as well.
+  // A late message is answered with the commit index, because the leader's log has all committed entries too.
   if (index < log.commit) return acknowledge(raft, to, log.commit)
   if (!logs.matches(log, index, logTerm)) return reject(raft, message)
 
@@ -19,7 +19,10 @@ export function handleAppend(raft: Raft, message: MessageOf<'MsgApp'>): void {
   acknowledge(raft, to, last)
 }
 
-/** The hint skips entries that cannot match, because their term is higher than the leader's at that index. */
+/**
+ * Rejects an append. The hint skips entries that cannot match, because their term is higher than the leader's at that
+ * index.
+ */
 function reject(raft: Raft, { from: to, index, logTerm }: MessageOf<'MsgApp'>): void {
   const hint = logs.findConflictByTerm(raft.log, Math.min(index, logs.lastIndex(raft.log)), logTerm)
   send(raft, { kind: 'MsgAppResp', to, index, reject: true, rejectHint: hint.index, logTerm: hint.term })
@@ -35,12 +38,15 @@ export function handleHeartbeat(
   send(raft, { kind: 'MsgHeartbeatResp', to, read, beat, ...(level > 0 && { level }) })
 }
 
-/** Tells the leader that this log matches its log up to `index`; leaves when that is durable. */
+/** Tells the leader that this member's log matches up to `index`. The message is sent once those entries are durable. */
 export function acknowledge(raft: Raft, to: string, index: number): void {
   sendDurably(raft, { kind: 'MsgAppResp', to, index, reject: false, rejectHint: 0, logTerm: 0 })
 }
 
-/** Bounded by the log's end, because a heartbeat may overtake the append with the entries that it commits. */
+/**
+ * Advances the commit index, but not past the log's end, because a heartbeat may overtake the append with the entries
+ * that it commits.
+ */
 export function commitTo({ log }: Raft, index: number): void {
   log.commit = Math.max(log.commit, Math.min(index, logs.lastIndex(log)))
 }

@@ -10,7 +10,7 @@ import type { ConfigurationChange, Recovered } from './types.ts'
 
 const nothing = { index: 0, term: 0, configuration: NOBODY, data: new Uint8Array() }
 
-/** The first log of a founder. Several founders must start with the same voters. */
+/** Returns the first log of a founder. Several founders must start with the same voters. */
 export function genesis(voters: readonly MemberId[]): Recovered {
   const changes = voters.toSorted().map((peer) => ({ kind: 'add-node' as const, peer }))
   const first: ConfigurationChange = { transition: 'auto', changes }
@@ -21,7 +21,10 @@ export function genesis(voters: readonly MemberId[]): Recovered {
   }
 }
 
-/** The first log of any other member: it votes when asked, and never campaigns. */
+/**
+ * Returns the first log of a member that is not a founder. With this log the member votes when asked, and never
+ * campaigns.
+ */
 export const emptyLog = (): Recovered => ({
   hardState: { term: 0, vote: '', commit: 0 },
   snapshot: nothing,
@@ -29,15 +32,18 @@ export const emptyLog = (): Recovered => ({
 })
 
 /**
- * More than any generation writes: 34 years at a thousand entries a second. A log's numbers have room for 2,000
- * generations.
+ * The range of log indexes for each generation, which lasts 34 years at a thousand entries a second. The indexes allow
+ * 2,000 generations.
  */
 const GENERATION_ENTRIES = 2 ** 41
-/** More than a generation writes before it gives way to a rival: five hours at a thousand entries a second. */
+/**
+ * The distance between the first indexes of rival generations. It lasts five hours at a thousand entries a second,
+ * longer than a generation runs before it yields to a rival.
+ */
 const RIVAL_ENTRIES = 2 ** 24
 
 /**
- * The first index of a later generation. Sessions are named by indexes, and hosts take a higher index for newer
+ * Returns the first index of a later generation. Sessions are named by indexes, and hosts take a higher index for newer
  * knowledge. So no index of a lost log or of a rival may come again, and a later generation must start higher.
  */
 export function firstIndex(generation: number): number {
@@ -45,7 +51,7 @@ export function firstIndex(generation: number): number {
   return ordinal * GENERATION_ENTRIES + mark * RIVAL_ENTRIES
 }
 
-/** Whether an index belongs to a generation, for records that do not name theirs. */
+/** Whether an index belongs to a generation, for records that do not name their generation. */
 export function isIndexOf(generation: number, index: number): boolean {
   const first = firstIndex(generation)
   return index >= first && index < first + (generation === 0 ? GENERATION_ENTRIES : RIVAL_ENTRIES)

@@ -48,7 +48,7 @@ export function recoveredLog({ hardState, snapshot, entries }: Recovered): Log {
 export const lastIndex = (log: Log): number => log.base.index + log.entries.length
 export const lastTerm = (log: Log): number => log.entries.at(-1)?.term ?? log.base.term
 
-/** Undefined for a compacted or future entry. */
+/** Returns the term of an entry, or undefined for a compacted or future entry. */
 export function termAt(log: Log, index: number): number | undefined {
   return index === log.base.index ? log.base.term : log.entries[index - log.base.index - 1]?.term
 }
@@ -59,11 +59,11 @@ export const matches = (log: Log, index: number, term: number): boolean => termA
 export const isUpToDate = (log: Log, index: number, term: number): boolean =>
   term > lastTerm(log) || (term === lastTerm(log) && index >= lastIndex(log))
 
-/** The entries in [from, to]; both must be in the log. */
+/** Returns the entries in [from, to]. Both indexes must be in the log. */
 export const slice = (log: Log, from: number, to: number): Entry[] =>
   log.entries.slice(from - log.base.index - 1, to - log.base.index)
 
-/** The entries from `from` on that fit into a MsgApp of `bytesMax`; at least one if there is any. */
+/** Returns the entries from `from` on that fit into a MsgApp of `bytesMax`, and at least one entry if there is any. */
 export function page(log: Log, from: number, bytesMax = APPEND_BYTES_MAX): Entry[] {
   const start = from - log.base.index - 1
   const most = Math.min(log.entries.length, start + APPEND_ENTRIES_MAX)
@@ -76,12 +76,12 @@ export function page(log: Log, from: number, bytesMax = APPEND_BYTES_MAX): Entry
   return log.entries.slice(start, end)
 }
 
-/** Size on the wire and on disk, with its frame. */
+/** Returns the size of an entry on the wire and on disk, including its overhead. */
 export const entryBytes = ({ data }: Pick<Entry, 'data'>): number => data.length + 64
 
 /**
- * The largest index ≤ `index` whose term is ≤ `term`: no later entry can match a log that has `term` at `index`. The
- * result's term is 0 when the entry is compacted.
+ * Returns the largest index ≤ `index` whose term is ≤ `term`: no later entry can match a log that has `term` at
+ * `index`. The result's term is 0 when the entry is compacted.
  */
 export function findConflictByTerm(log: Log, index: number, term: number): { index: number; term: number } {
   for (let at = index; at > 0; at--) {

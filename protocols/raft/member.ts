@@ -8,21 +8,21 @@ import type { PeerId } from '../ids.ts'
 import { MEMBER_ID_LENGTH_MAX } from '../limits.ts'
 import { matching } from '../shape.ts'
 
-/** `<peer id>#<incarnation>`. */
+/** The id of a member, in the form `<peer id>#<incarnation>`. */
 export type MemberId = string
 
 export const memberId = matching(new RegExp(`^[!-~]{1,${MEMBER_ID_LENGTH_MAX}}$`), 'a member id')
 
 /**
- * 48 random bits in base 36, so that two logs of a peer never share one. Drawn in two halves, as dice may have only 32
- * bits.
+ * Returns 48 random bits in base 36, so that two logs of a peer never share an incarnation. They are drawn in two
+ * halves, because the random generator may have only 32 bits.
  */
 export const newIncarnation = (dice: Dice): string =>
   (Math.floor(dice() * 2 ** 24) * 2 ** 24 + Math.floor(dice() * 2 ** 24)).toString(36)
 
 export const memberOf = (peer: PeerId, incarnation: string): MemberId => `${peer}#${incarnation}`
 
-/** Empty for no member. */
+/** Returns the peer id within a member id. An empty member id gives an empty peer id. */
 export const peerOf = (member: MemberId): PeerId => {
   const end = member.indexOf('#')
   return end === -1 ? member : member.slice(0, end)

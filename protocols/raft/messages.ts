@@ -35,14 +35,23 @@ export const entry = record({
   data: bytes(PROPOSAL_BYTES_MAX),
 })
 
-/** In a rejection: the voter's commit index. The candidate may lack the configuration change that would make it win. */
+/**
+ * A rejected vote carries the voter's commit index. The candidate may lack the configuration change that would make it
+ * win.
+ */
 const agreed = { commit: optional(counter), commitTerm: optional(counter) }
 
 const shape = tagged({
-  /** Would this member get the vote? Raises no term. `index`, `logTerm`: the candidate's last entry. */
+  /**
+   * Asks whether the sender would get the vote, without raising any term. `index` and `logTerm` name the candidate's
+   * last entry.
+   */
   MsgPreVote: record({ ...header, index: counter, logTerm: counter }),
   MsgPreVoteResp: record({ ...header, reject: boolean, ...agreed }),
-  /** `transfer`: the leader asked for this election, so members that hear the leader vote as well. */
+  /**
+   * Requests a vote. `transfer` means that the leader asked for this election, so members that hear the leader vote as
+   * well.
+   */
   MsgVote: record({ ...header, index: counter, logTerm: counter, transfer: boolean }),
   MsgVoteResp: record({ ...header, reject: boolean, ...agreed }),
   /** `entries` follow the entry at `index`, whose term is `logTerm`. Everything up to `commit` is committed. */
@@ -65,8 +74,9 @@ const shape = tagged({
     logTerm: counter,
   }),
   /**
-   * `read`: the newest read position; `beat`: the number of this heartbeat. The answer repeats both. `restTicks`: the next one
-   * follows only after so many ticks. Both mostly travel in a short form (short-heartbeats.ts).
+   * `read` is the newest read position, and `beat` the number of this heartbeat. The answer repeats both. With
+   * `restTicks` an idle leader announces the ticks until its next heartbeat. Heartbeats and their answers mostly travel
+   * in a short form (short-heartbeats.ts).
    */
   MsgHeartbeat: record({
     ...header,
@@ -75,7 +85,7 @@ const shape = tagged({
     beat: counter,
     restTicks: optional(integer(1, REST_TICKS_MAX)),
   }),
-  /** `level`: the newest feature level that the sender knows (features.ts); absent: none. */
+  /** `level` is the highest feature level that the sender supports (features.ts), and 0 if absent. */
   MsgHeartbeatResp: record({
     ...header,
     read: counter,
@@ -95,7 +105,8 @@ const shape = tagged({
     checksum: integer(0, 2 ** 32 - 1),
   }),
   /**
-   * The part of that snapshot, in bytes, that the follower has. An installed snapshot is acknowledged with MsgAppResp.
+   * Reports how many bytes of the snapshot at `index` the follower has. An installed snapshot is acknowledged with
+   * MsgAppResp.
    */
   MsgSnapStatus: record({ ...header, index: counter, offset: integer(0, SNAPSHOT_BYTES_MAX) }),
   /** Leader → the voter that takes over: campaign at once. */
@@ -111,7 +122,7 @@ export type Message = Of<typeof shape>
 export type MessageOf<K extends Message['kind']> = Extract<Message, { kind: K }>
 export const message = codec('raft', shape, MESSAGE_BYTES_MAX)
 
-/** One line for logs and traces. */
+/** Formats a message as one line for logs and traces. */
 export function describe(m: Message): string {
   const rest = Object.entries(m)
     .filter(([name]) => !['kind', 'cluster', 'group', 'generation', 'from', 'to', 'term'].includes(name))

@@ -21,9 +21,9 @@ export type Progress = {
   inflightBytes: number
   /** The highest commit index sent to the member; lowered when the message seems lost. */
   sentCommit: number
-  /** The member has answered since the last quorum check. */
+  /** Whether the member has answered since the last quorum check. */
   recentActive: boolean
-  /** For learners whose acknowledgement a commit needs: see replication.ts. */
+  /** Whether this member is a learner whose acknowledgement a commit needs (replication.ts). */
   inSync: boolean
   /** The leader's last index at the last quorum check. */
   lastIndexAtCheck: number
@@ -44,11 +44,11 @@ export type PendingSnapshot = {
   readonly snapshot: Snapshot
   readonly checksum: number
   acknowledged: number
-  /** Parts were sent up to here. */
+  /** The byte offset up to which the snapshot was sent. */
   sent: number
-  /** The last part was sent. */
+  /** Whether the snapshot's last part was sent. */
   ended: boolean
-  /** Heartbeats since the last part or acknowledgement. */
+  /** The number of heartbeats since the last part or acknowledgement. */
   idleBeats: number
 }
 
@@ -70,7 +70,7 @@ export const newProgress = (next: number, recentActive: boolean, window: Window)
   pendingSnapshot: undefined,
 })
 
-/** After a snapshot: probes behind it, in case it has arrived. */
+/** Enters the probe state. After a snapshot was sent, probing starts after the snapshot's index, in case it has arrived. */
 export function becomeProbe(progress: Progress, snapshotIndex = 0): void {
   enter(progress, 'probe')
   progress.next = Math.max(progress.match, snapshotIndex) + 1
@@ -104,7 +104,7 @@ export const isPaused = ({ state, paused }: Progress): boolean => state === 'sna
 export const isFull = ({ inflight, inflightBytes, window }: Progress): boolean =>
   inflight.length >= window.messages || inflightBytes >= window.bytes
 
-/** A MsgApp with `count` entries was sent, the last of them at index `last`. */
+/** Records that a MsgApp with `count` entries was sent, the last of them at index `last`. */
 export function sentEntries(progress: Progress, count: number, last: number, bytes: number): void {
   if (progress.state === 'replicate') {
     if (count > 0) {
@@ -118,11 +118,11 @@ export function sentEntries(progress: Progress, count: number, last: number, byt
   }
 }
 
-/** Whether another message may raise the member's commit index: none in flight carries as much. */
+/** Whether another message may raise the member's commit index beyond what the messages in flight carry. */
 export const canBumpCommit = ({ sentCommit, next }: Progress, commit: number): boolean =>
   commit > sentCommit && sentCommit < next - 1
 
-/** The member has the leader's log up to `index`. @returns Whether that is new. */
+/** Records that the member has the leader's log up to `index`. @returns Whether that is new. */
 export function maybeUpdate(progress: Progress, index: number): boolean {
   if (index <= progress.match) return false
   progress.match = index
@@ -131,7 +131,7 @@ export function maybeUpdate(progress: Progress, index: number): boolean {
   return true
 }
 
-/** @returns False when the rejection belongs to an outdated message. */
+/** Lowers `next` after a rejected append. Returns false if the rejection belongs to an outdated message. */
 export function maybeDecrease(progress: Progress, rejected: number, hint: number): boolean {
   if (progress.state === 'replicate') {
     if (rejected <= progress.match) return false
@@ -146,7 +146,7 @@ export function maybeDecrease(progress: Progress, rejected: number, hint: number
   return true
 }
 
-/** Messages up to `index` have arrived. */
+/** Removes the messages up to `index`, which have arrived, from the in-flight window. */
 export function freeInflight(progress: Progress, index: number): void {
   while ((progress.inflight[0]?.last ?? Infinity) <= index) {
     progress.inflightBytes -= progress.inflight.shift()?.bytes ?? 0

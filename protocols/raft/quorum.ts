@@ -9,8 +9,8 @@ export type Voters = Pick<Configuration, 'voters' | 'votersOutgoing'>
 export type VoteResult = 'won' | 'lost' | 'pending'
 
 /**
- * The highest index that a quorum has reached; `reached` gives the index of each voter. A half without voters counts as
- * Infinity, so that the other half decides.
+ * Returns the highest index that a quorum has reached; `reached` gives the index of each voter. A half without voters
+ * counts as Infinity, so that the other half decides.
  */
 export function committedIndex(
   { voters, votersOutgoing }: Voters,
@@ -19,7 +19,7 @@ export function committedIndex(
   return Math.min(majorityIndex(voters, reached), majorityIndex(votersOutgoing, reached))
 }
 
-/** The result of an election. A voter that is not in `votes` has not answered yet. */
+/** Returns the result of an election. A voter that is not in `votes` has not answered yet. */
 export function voteResult(
   { voters, votersOutgoing }: Voters,
   votes: ReadonlyMap<MemberId, boolean>,

@@ -179,7 +179,10 @@ function handleMessage(raft: Raft, message: Message): void {
   handleFromMember(raft, message)
 }
 
-/** A message for another mesh, group or generation is ignored. A newer generation replaces this log. */
+/**
+ * Whether a message is for this member, mesh, group and generation. A message of a newer generation also reports this
+ * log as superseded.
+ */
 function isAddressed({ config, out }: Raft, { cluster, group, generation, to }: Message): boolean {
   if (cluster !== config.cluster || group !== config.group) return false
   if (generation > config.generation) out.answers.push({ kind: 'superseded', generation })
@@ -192,9 +195,9 @@ const isFromLeader = (message: Message): message is FromLeader =>
   message.kind === 'MsgApp' || message.kind === 'MsgHeartbeat' || message.kind === 'MsgSnap'
 
 /**
- * A message from an older term. A former leader learns the new term and steps down. So does a leader whose follower has
- * a higher term: other members ignore that follower's campaigns while they hear the leader, so without this answer it
- * would stay cut off. A pre-candidate learns the term in the same way.
+ * Handles a message from an older term. A former leader learns the new term and steps down. So does a leader whose
+ * follower has a higher term: other members ignore that follower's campaigns while they hear the leader, so without
+ * this answer it would stay cut off. A pre-candidate learns the term in the same way.
  */
 function handleLowerTerm(raft: Raft, message: Message): void {
   const { from: to } = message
@@ -207,7 +210,10 @@ function handleLowerTerm(raft: Raft, message: Message): void {
   }
 }
 
-/** The sender need not be in the configuration: a member that was just added may not know its leader. */
+/**
+ * Handles a message from the leader. The sender need not be in the configuration: a member that was just added may not
+ * know its leader.
+ */
 function handleFromLeader(raft: Raft, message: FromLeader): void {
   if (raft.role === 'leader') return
   if (raft.role === 'follower') setLeader(raft, message.from)
@@ -278,7 +284,8 @@ function flush(raft: Raft): RaftEffect[] {
     raft.reported = { role, term, leader }
     effects.push({ kind: 'role', role, term, leader })
   }
-  // The host may fail to read the snapshot and halt, so reads that need it are ready with the next event.
+  // The host may fail to read a snapshot and halt, so reads that need the snapshot become ready only with the next
+  // event.
   if (out.restore !== undefined) effects.push({ kind: 'restore', snapshot: out.restore })
   else effects.push(...takeReady(raft))
   if (out.apply.length > 0) effects.push({ kind: 'apply', entries: out.apply })
@@ -294,7 +301,7 @@ export type Status = {
   readonly lastIndex: number
   readonly snapshotIndex: number
   readonly configuration: Configuration
-  /** At the leader, in order of ids. */
+  /** The replication progress of each member, sorted by id. Only a leader has it. */
   readonly progress: readonly {
     readonly peer: MemberId
     readonly state: 'probe' | 'replicate' | 'snapshot'
@@ -305,7 +312,7 @@ export type Status = {
   }[]
 }
 
-/** A copy of the present status. */
+/** Returns a copy of this member's current status. */
 export function status(raft: Raft): Status {
   const { role, term, leader, log, snapshot, configuration, progress } = raft
   return {
