@@ -153,7 +153,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
 
 async function operatorToken(session: Session): Promise<string> {
   const next = 'godwit token create --role operator, on a peer of the mesh'
-  // A terminal or a mail breaks it into lines.
+  // Whitespace is removed, because a terminal or a mail may have wrapped the token.
   const token = (await readToken(session, { what: 'token', next, isWhole: () => true })).replaceAll(
     /\s+/g,
     '',
@@ -161,7 +161,10 @@ async function operatorToken(session: Session): Promise<string> {
   return token.startsWith('gwop1.') ? token : usage('this is not a token for an operator', next)
 }
 
-/** The usual advice after a refused token would make one for a peer. */
+/**
+ * Rethrows an error with advice for operators. The usual advice after a refused token would create a join token for a
+ * peer.
+ */
 function withOperatorAdvice(error: unknown): never {
   const envelope = envelopeOf(error, '')
   if (envelope.code !== 'TOKEN_REFUSED') throw error

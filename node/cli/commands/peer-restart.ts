@@ -17,7 +17,7 @@ import { CLOCK } from '../waits/clock.ts'
 import { Wait } from '../waits/wait.ts'
 
 const UNIT = ['systemctl', 'restart', 'godwit']
-/** A drain takes up to a minute, and other questions a few seconds. */
+/** The timeout of each request. A drain takes up to a minute, and other requests take a few seconds. */
 const ASK_MS = 75_000
 const AGAIN_MS = 1_000
 
@@ -51,7 +51,8 @@ async function restart(session: Session): Promise<number> {
   const ask = asking(session)
   const command = session.names.length > 0 ? session.names : UNIT
   checkProgram(session, command[0] ?? '')
-  // A peer that does not run needs no turn, and cannot take one.
+  // Fails early if the peer is not running. A stopped peer need not wait for its turn to restart, and could not claim a
+  // turn.
   await session.ask('status', {})
   if (session.has('dryRun')) return tryOut(session, ask)
   const isLeft = await waitForOther(session, dataDir)
@@ -78,7 +79,10 @@ async function restart(session: Session): Promise<number> {
   return showBack(session)
 }
 
-/** The command may have replaced the files of this program, so a table, whose code is loaded late, is not printed. */
+/**
+ * Reports that the peer is back. It prints no table, because the code for tables is loaded lazily and the restart
+ * command may have replaced this program's files.
+ */
 async function showBack(session: Session): Promise<number> {
   const peers = await session.ask('peer.list', {})
   if (session.isText) session.note(`${session.peer} is back`)
@@ -86,7 +90,10 @@ async function showBack(session: Session): Promise<number> {
   return 0
 }
 
-/** The name of another host is an easy mistake. @throws GodwitError USAGE */
+/**
+ * Checks that the restart command is a program on this host. A common mistake is to give the name of another host.
+ * @throws GodwitError USAGE
+ */
 function checkProgram({ io }: Session, program: string): void {
   const folders = program.includes('/') ? [''] : (io.env['PATH'] ?? '').split(delimiter)
   const isThere = folders.some((folder) => {
@@ -106,7 +113,10 @@ function checkProgram({ io }: Session, program: string): void {
   usage(`${program} is not a program of this host; the peer of another host is restarted there`)
 }
 
-/** Another such command on this host goes first. @returns Whether one has left its turn behind. */
+/**
+ * Waits until no other `peer restart` is running on this host.
+ * @returns Whether an earlier command has ended without releasing its turn to restart.
+ */
 async function waitForOther(session: Session, dataDir: string): Promise<boolean> {
   const wait = new Wait(session)
   for (;;) {
@@ -145,7 +155,7 @@ function failureIn(error: unknown): Outcome<never> {
   return failed({ code: 'NEWER', of: code, sentence: message, next })
 }
 
-/** Its output is not data of this command, so it goes to stderr. */
+/** Runs the restart command. Its output goes to stderr, because stdout is reserved for this command's own data. */
 function run([program = '', ...args]: readonly string[], done: (why: string) => void): void {
   const line = [program, ...args].join(' ')
   const child = spawn(program, args, { stdio: ['ignore', process.stderr, process.stderr] })

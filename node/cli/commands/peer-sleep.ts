@@ -6,7 +6,7 @@ import type { Session } from '../session.ts'
 import { DETACH, finish, JOB_TIMEOUT, showStarted } from './job.ts'
 import { PEER_OR_SELF } from './arguments.ts'
 
-/** Until the job exists. */
+/** The timeout of the request that creates the job. */
 const START_MS = 60_000
 
 export const SLEEP_COMMANDS: readonly Command[] = [
@@ -56,7 +56,8 @@ async function order(session: Session, method: 'peer.sleep' | 'peer.wake', more:
   if (session.has('detach')) return showStarted(session, { job })
   const here = await session.get('status')
   if (method === 'peer.wake' || here.peer !== peer || here.site !== site) return finish(session, job)
-  // The peer that this command talks to will not answer any more.
+  // The peer that this command talks to is the one going to sleep, so the job is followed only until that peer starts
+  // stopping.
   let isStopping = false
   const end = await follow(session, job, {
     see: ({ phase }) => (isStopping = phase === 'stopping'),

@@ -146,19 +146,22 @@ export const LEAVE: Command = {
   run: (session) => remove(session, 'self'),
 }
 
-/** A little more than a peer allows itself to stop (node/peer.ts). */
+/** How long `leave` waits for the peer to stop. It is a little more than the peer's own limit (node/peer.ts). */
 const STOP_MS_MAX = 22_000
 
-/** A site's log forgets a VM within a second of its move to another site, or after an election. */
+/**
+ * How long to wait until moved VMs are gone from the site's log. That takes up to a second after a move to another
+ * site, or longer if an election is needed.
+ */
 const LEFT_MS = 10_000
 
-/** For each move, unless --timeout says otherwise: a disk over a slow link may take a day. */
+/** The timeout of each move, unless --timeout is given. Sending a disk over a slow link may take a day. */
 const MOVE_MS = 86_400_000
 
-/** A forecast reads what the guest has written. */
+/** The timeout of a move's forecast, which has to read what the guest has written. */
 const FORECAST_MS = 120_000
 
-/** VMs in a line to copy. */
+/** The most VMs that a suggested command names. */
 const NAMED_MAX = 16
 
 async function drain(session: Session): Promise<number> {
@@ -215,7 +218,10 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
   return count === here.length ? 0 : PARTIAL
 }
 
-/** @returns The exit status: 7 if some VMs stay. */
+/**
+ * Moves all VMs off a draining peer.
+ * @returns The exit status, which is 7 if some VMs stay.
+ */
 async function moveVmsAway(
   session: Session,
   { id, job, name }: Answer<'peer.drain'>,
@@ -231,14 +237,18 @@ async function moveVmsAway(
   return followMoves(session, plan, session.timeoutOr(MOVE_MS))
 }
 
-/** The moves were chosen from a list that may be old, and a VM may have arrived since. @throws GodwitError */
+/**
+ * Waits until the drained peer has no VMs or volumes. The moves were chosen from a list that may be stale, and a VM may
+ * have arrived since.
+ * @throws GodwitError if the peer does not become empty.
+ */
 async function confirmEmpty(session: Session, { id, name, site }: PeerView): Promise<number> {
   const peer = `${site}/${name}`
   const forVms = new Wait(session, LEFT_MS)
   const forVolumes = new Wait(session, LEFT_MS + session.timeoutOr(MOVE_MS))
   for (;;) {
     const answer = await session.get('peer.drain', { name: id, dryRun: true })
-    // An older peer sends neither.
+    // Peers of older releases do not send these fields.
     const { holds = [], reported = true, volumes: [volume] = [] } = answer as Partial<typeof answer>
     if (holds.length === 0 && reported) {
       if (volume === undefined) return answer.copies?.length ? handOver(session, id) : 0
@@ -257,7 +267,10 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
   }
 }
 
-/** A drain loses nothing, so what stays on the peer is only named. */
+/**
+ * Has other hosts take the data that only this peer has. Data that stays causes only a warning, because a drain deletes
+ * nothing.
+ */
 async function handOver(session: Session, peer: string): Promise<number> {
   try {
     await whileHandingOver(session, () => session.ask('peer.drain', { name: peer, handOver: true }))
@@ -269,7 +282,10 @@ async function handOver(session: Session, peer: string): Promise<number> {
   return 0
 }
 
-/** Repeats a request, which waits for some seconds each time. A hand-over may take as long as a move. */
+/**
+ * Repeats a request while it fails with HANDING_OVER. Each attempt waits for some seconds, but a hand-over may take as
+ * long as a move.
+ */
 async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Promise<T> {
   const endMs = session.io.nowMs() + session.timeoutOr(MOVE_MS)
   let drained: string | undefined
@@ -279,7 +295,8 @@ async function whileHandingOver<T>(session: Session, ask: () => Promise<T>): Pro
     } catch (error) {
       const failure = failureOf(error)
       if (failure.code !== 'HANDING_OVER' || session.io.nowMs() >= endMs) {
-        // A request that is refused undoes only its own drain, and not that of an earlier round.
+        // The peer stays drained, because a refused request undoes only its own drain, and not the drain of an earlier
+        // attempt.
         if (drained !== undefined)
           session.warn([`${drained} stays drained; godwit peer drain ${drained} --undo ends that`])
         throw error
@@ -322,7 +339,8 @@ async function remove(session: Session, name: string): Promise<number> {
   )
   if (orphans.length > 0) session.note(`warning: these VMs exist only on ${peer}: ${orphans.join(', ')}`)
   if (orphans.length > 0 && !own) {
-    // Other sites may have VMs of the same names. An older peer does not send the site.
+    // The names include the site, because other sites may have VMs of the same names. Peers of older releases do not
+    // send the site.
     const names = orphans.map((vm) => (site === undefined ? vm : `${site}/${vm}`))
     session.note(`to bring one back from a standby or a replica: godwit vm failover ${names[0]} --force`)
     session.note(`to give them up, if ${peer} is gone for good: godwit vm delete ${names.join(' ')} --force`)

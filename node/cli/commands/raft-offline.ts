@@ -60,8 +60,8 @@ async function perform(
 }
 
 /**
- * The VMs of a replaced folder that run on no other host, so that they may start here. Only the operator knows them: from `--here`,
- * from an answer for each VM, or from `--yes` if the folder was moved together with its mark.
+ * Returns the VMs of a replaced folder that run on no other host, so that they may start here. Only the operator knows
+ * them: from `--here`, from an answer for each VM, or from `--yes` if the folder was moved together with its mark.
  */
 async function claimed(session: Session, { begun, confirmedByMark }: Prepared): Promise<readonly string[]> {
   const typed = session.list('here')
@@ -79,7 +79,7 @@ async function claimed(session: Session, { begun, confirmedByMark }: Prepared): 
   return here
 }
 
-/** Printed before the question. */
+/** Prints what the new generation keeps and loses, before the operator is asked to confirm it. */
 function explain(session: Session, begun: Begun, verb: string): void {
   const { claims, group, generationName, index, lost, peer, kept, proposed } = begun
   session.note(`Generation ${generationName} of ${group} ${verb} with ${peer} as its only voter.`)

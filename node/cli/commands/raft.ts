@@ -20,12 +20,12 @@ const GROUP = {
 
 const groupOf = (session: Session): string => session.text('group') ?? 'mesh'
 
-/** VM specs may contain secrets. */
+/** The file mode of a saved snapshot. Only its owner may read it, because VM specs may contain secrets. */
 const SECRET_MODE = 0o600
 
 const STOPPED = 'the data folder of a stopped peer'
 
-/** After `peer replace` (node/cluster/data-folder/unconfirmed-vms.ts). */
+/** The option that confirms VMs after `peer replace` (node/cluster/data-folder/unconfirmed-vms.ts). */
 const HERE = {
   flags: '--here <vm>',
   summary: 'after peer replace: a VM that runs on no other host, so that it may start here',
@@ -198,7 +198,7 @@ const isCounted = ({ verdict }: HealthView): boolean => !['silent', 'unreachable
 
 const hasLog = (each: HealthView): boolean => isCounted(each) && !(each.kind === 'copy' && each.match === 0)
 
-/** Each half of a joint configuration needs a majority. */
+/** Returns a NO_QUORUM failure if the group has lost its quorum. Each half of a joint configuration needs a majority. */
 function quorumLost(members: readonly HealthView[]) {
   const lost = (kind: HealthView['kind']): boolean => {
     const half = members.filter((each) => each.kind === kind)

@@ -136,7 +136,10 @@ export async function steer(session: Session, step: keyof typeof DONE): Promise<
   return 0
 }
 
-/** `fleet.status` brings this peer's copy of the log up to date, if there is a leader. */
+/**
+ * Returns the fleet's newest revision. It requests `fleet.status` first, which brings this peer's copy of the log up to
+ * date if there is a leader.
+ */
 async function newestOf(session: Session, name: string): Promise<number> {
   await session.get('fleet.status', { name })
   return Math.max(0, ...(await session.get('fleet.history', { name })).map(({ revision }) => revision))

@@ -9,7 +9,10 @@ import { commonKeys, create, vmCreate } from './vm-create.ts'
 import { nicsOf, withForwards } from './vm-flags.ts'
 import { volumeOf } from './volume-flag.ts'
 
-/** Flags of `vm create` that mean nothing for a container, or something else. */
+/**
+ * The flags of `vm create` that `run` does not inherit, because they do not apply to a container or have another
+ * meaning there.
+ */
 const OF_VMS =
   /--(no-)?(file|template|param|image|disk|disk-size|cdrom|runtime|setting|boot|watchdog|cpu-model|machine|firmware|user-data|raw-user-data|ssh-key|bus|os|tpm|secure-boot|uuid|freeze)( |$)/
 

@@ -4,13 +4,13 @@ import type { Scope } from '../../state/rights.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 
-/** `--site` is their third. */
+/** The flags that limit a role's scope. Each command adds the third such flag, `--site`, itself. */
 export const SCOPE_FLAGS = [
   { flags: '--project <name>', summary: 'the role holds for this project only', complete: 'project' },
   { flags: '--mesh', summary: 'the role holds for the whole mesh' },
 ] as const
 
-/** Undefined without any of them. */
+/** Returns the scope that --project, --site or --mesh gives, or undefined if none of these flags is set. */
 export function scopeOf(session: Session): Scope | undefined {
   const [project, site] = [session.text('project'), session.text('site')]
   if ((project ?? site) === undefined) return session.has('mesh') ? {} : undefined
@@ -22,7 +22,7 @@ export const FOR = {
   summary: "the operator's rights end after this time, such as 90d; or ever",
 } as const
 
-/** 0: without end. */
+/** Returns the duration of --for in milliseconds, or 0 if the rights never expire. */
 export function lifetimeOf(session: Session): number | undefined {
   const typed = session.text('for')
   if (typed === undefined) return undefined

@@ -10,7 +10,7 @@ import type { Session } from '../session.ts'
 
 type Terminal = { readonly colour: boolean; readonly width: number | undefined }
 
-/** `terminal`: undefined for an answer as data. */
+/** A request to the simulator's process. `terminal` is undefined if the answer is wanted as data instead of text. */
 export type SimOrder =
   | { readonly command: 'example' }
   | { readonly command: 'list'; readonly terminal: Terminal | undefined }
@@ -155,12 +155,12 @@ function reportOf(session: Session): string | undefined {
   return typed === undefined ? undefined : resolve(session.io.cwd, typed)
 }
 
-/** undefined when the answer is for a program. */
+/** Returns the terminal's colour and width, or undefined if the output format is for programs. */
 const terminalOf = ({ isText, output: { colour, width } }: Session): Terminal | undefined =>
   isText ? { colour, width } : undefined
 
 function simulate(session: Session, order: SimOrder): Promise<number> {
-  // The same file in a checkout and, compiled, in a package.
+  // The simulator's entry has the same extension as this file: .ts in a checkout, and .js in a package.
   const program = `../../../simulator/study/main${extname(import.meta.url)}`
   const cache = getCompileCacheDir()
   const child = fork(fileURLToPath(new URL(program, import.meta.url)), [], {

@@ -1,4 +1,7 @@
-/** `site prices`: the best start window by a site's hourly table, and that table from a spreadsheet. */
+/**
+ * `site prices`: shows the cheapest time to start a job by a site's hourly price table, and imports that table from a
+ * spreadsheet.
+ */
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../input/confirmation.ts'
 import { envelopeOf, usage } from '../failures.ts'
@@ -44,7 +47,7 @@ async function prices(session: Session): Promise<number> {
   if (file !== undefined) {
     const { hourlyPrices } = await import('../input/price-table.ts')
     const text = readText(session.io, file)
-    // A dry run of a table without zones needs no peer.
+    // A failure is ignored, because a dry run of a table without time zones needs no peer.
     const shown = await session.get('policy.show', { site }).catch(() => undefined)
     const hourly = hourlyPrices(text, file, shown?.timeZone)
     if (session.has('dryRun')) {

@@ -101,7 +101,10 @@ function caveats({ heardAt, isListed, missing, site }: RecoveryPlan, drill: bool
   ]
 }
 
-/** The keys are those of node/features/failover/lost-site/report.ts. */
+/**
+ * Converts a recovery job's flat result to one row for each VM. node/features/failover/lost-site/report.ts defines the
+ * keys.
+ */
 function resultsOf({ result }: JobView): RecoveryResult[] {
   const names = Object.keys(result).flatMap((key) => /^(.+)\.outcome$/.exec(key)?.[1] ?? [])
   return names.map((name) => {

@@ -67,7 +67,7 @@ export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** Undefined stands for the sites that join later. */
+/** Returns the names of the sites that the command applies to. An undefined entry stands for the sites that join later. */
 async function subjects(session: Session, which: 'trusted' | 'limited'): Promise<(string | undefined)[]> {
   const [name = '', except] = [session.words['site'], which === 'trusted' ? session.list('except') : []]
   if ([name !== '', session.has('all'), session.has('new')].filter(Boolean).length !== 1)
@@ -114,7 +114,10 @@ function grantOf(session: Session): Params<'site.grant'>['grant'] {
 
 type Changed = Awaited<ReturnType<Session['ask']>> & { readonly value: RightsChange }
 
-/** One after the other: a site that names signers needs a signature of its own. The same command goes on after a failure. */
+/**
+ * Changes the sites one after the other, because each site that names signers needs its own signature. After a failure,
+ * repeating the command continues with the remaining sites.
+ */
 async function change(
   session: Session,
   names: readonly (string | undefined)[],

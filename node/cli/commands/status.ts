@@ -23,7 +23,8 @@ export const STATUS: Command = {
 async function status(session: Session): Promise<number> {
   const answered = await session.ask('status', {})
   const { io, output } = session
-  // An older peer does not send them, and its troubles show only in the details.
+  // A peer of an older release does not send these fields. Its problems show only in the detailed output, which is then
+  // printed.
   const { cutOffFrom = [], problems, survival, trust } = answered.value as Partial<StatusView>
   const isShort = output.format === 'table' && problems !== undefined
   if (problems !== undefined && session.isText) {

@@ -9,7 +9,10 @@ import { agreed, DRY_RUN, YES_AT_TERMINAL } from '../input/confirmation.ts'
 import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
-/** All peers are asked for the site's log and for points, and some may not answer. */
+/**
+ * The timeout for creating a spare's token. All peers are asked for the site's log and for recovery points, and some
+ * may not answer.
+ */
 const SPARE_MS = 90_000
 
 export const TOKEN_COMMANDS: readonly Command[] = [

@@ -97,12 +97,15 @@ export const TOOL_COMMANDS: readonly Command[] = [
       ['help vm create', 'the same as vm create --help'],
       ['help --json', 'every command with its arguments and options'],
     ],
-    // program.ts prints it from the parser.
+    // This does nothing, because program.ts prints the help from the parser.
     run: () => Promise.resolve(0),
   },
 ]
 
-/** On a host with pools. A call on one that hangs keeps its thread, and the logs must still get one. */
+/**
+ * The size of libuv's thread pool on a host with storage pools. A call on a storage pool that hangs blocks its thread,
+ * and the Raft logs must still get a thread.
+ */
 const POOL_THREADS = 128
 
 async function runPeer(session: Session): Promise<number> {
@@ -115,7 +118,8 @@ async function runPeer(session: Session): Promise<number> {
     if (!(await joinAtFirstBoot(session, openLog(config.log.level), stopped))) return 0
     config = (await session.readConfig()).config
   }
-  // libuv has read it long before the configuration is known.
+  // The process executes itself again with UV_THREADPOOL_SIZE set, because libuv reads that variable long before the
+  // configuration is known.
   if (Object.keys(config.pools).length > 0 && !('UV_THREADPOOL_SIZE' in process.env)) {
     const env = { MALLOC_ARENA_MAX: '2', ...process.env, UV_THREADPOOL_SIZE: String(POOL_THREADS) }
     process.execve?.(
@@ -124,7 +128,8 @@ async function runPeer(session: Session): Promise<number> {
       env,
     )
   }
-  // They hold secrets, and QEMU and every other program of the peer would inherit them.
+  // The variables for alert targets are removed, because they hold secrets that QEMU and every other child process
+  // would inherit.
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const { up } = await import('../../peer.ts')
   const log = openLog(config.log.level)
@@ -140,8 +145,9 @@ async function runPeer(session: Session): Promise<number> {
 }
 
 /**
- * After an uncaught exception a core may be in an inconsistent state, so the peer exits; its guests keep running. An unhandled
- * rejection comes from an adapter, mostly from a closed connection, because cores have no promises.
+ * Logs uncaught errors. After an uncaught exception the peer's state machines may be inconsistent, so the peer exits,
+ * and its guests keep running. An unhandled rejection is only logged: the state machines use no promises, so it comes
+ * from an I/O adapter, mostly from a closed connection.
  */
 function logBugs(log: Log, noteCrash: (error: unknown) => void): void {
   const stack = (error: unknown): string => String(error instanceof Error ? error.stack : error)

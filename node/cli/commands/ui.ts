@@ -1,4 +1,4 @@
-/** `ui`. Its server and page are in ../ui/. */
+/** The `ui` command, which opens the mesh in a browser. Its server and page are in ../ui/. */
 import type { Command } from '../command.ts'
 
 export const UI: Command = {
