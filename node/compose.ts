@@ -1,6 +1,7 @@
 /**
- * The composition root: `new Node(config, ports)` makes a peer of its parts, and starts and stops them in order. It imports no
- * adapter. A real peer gets real ports (open-ports.ts), a simulated one gets twins of them; everything else is the same code.
+ * The composition root: `new Node(config, ports)` makes a peer of its parts, and starts and stops them in order. It
+ * imports no adapter. A real peer gets real ports (open-ports.ts), and a simulated peer gets fakes; everything else is
+ * the same code.
  */
 import { type Done, failed } from '../protocols/outcome.ts'
 import type { JournalCopying } from './base/events/journal-copying.ts'
@@ -37,24 +38,25 @@ import type { Context } from './features/context.ts'
 
 export class Node {
   readonly context: Context
-  /** The other peers: which are admitted, what they may ask, and what this peer asks them. */
+  /** Handles other peers: their admission, their permissions, and the requests to them. */
   readonly #network: Network
-  /** The Raft groups, in which everything is agreed on. */
+  /** The Raft groups, which hold all replicated state. */
   readonly #groups: Groups
-  /** Images are fetched, kept, checked and published. */
+  /** Fetches, keeps, checks and publishes images. */
   readonly #images: Images
   /** The VMs of this host, and their moves. */
   readonly #guests: Guests
-  /** Keeps the other parts in step with agreed state, and with the time. */
+  /** Updates the other parts when the replicated state changes, and periodically. */
   readonly #upkeep: Upkeep
   readonly #loops: Loops<Context>
   readonly #copying: JournalCopying | undefined
   #state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
 
   /**
-   * Each part gets those that are made before it. What it needs of a later one it gets as a function, and calls that only after `start`.
+   * Creates the parts in order. Each part gets the earlier parts directly. It gets later parts through functions, which
+   * it may call only after `start`.
    *
-   * @param left This peer has left its mesh, and that is on disk: it should stop.
+   * @param left Called once this peer has left its mesh and stored that on disk. The peer should then stop.
    * @throws GodwitError DATA_CORRUPT when a record on disk is damaged. A damaged log is quarantined instead.
    */
   constructor(config: NodeConfig, given: Ports, left: () => void = () => {}) {
@@ -62,7 +64,8 @@ export class Node {
     const counts = new Counters()
     const binding = new FolderBinding(given)
     const { mismatch } = binding
-    // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
+    // On a mismatch the peer sends nothing, because the data folder may be a copy whose original runs on another
+    // machine.
     const world = mismatch === undefined ? given : { ...given, ...isolatedPorts(identity.peer, given.clock) }
     const bugs = new Bugs(world, world.crash)
     const ports = {
@@ -210,7 +213,10 @@ export class Node {
     ports.events.watch((entry) => ports.spans?.sawEvent(entry, (job) => jobs.get(job)?.startedAt))
   }
 
-  /** `done` once guests are found and both groups have a leader, or some seconds later. */
+  /**
+   * Starts the peer. Calls `done` once the running guests are found and both groups have a leader, or after some
+   * seconds without a leader.
+   */
   start(done: () => void): void {
     const { agreement, binding, loadHistory, observation, vms } = this.context
     if (binding.mismatch !== undefined) {
@@ -239,17 +245,18 @@ export class Node {
     })
   }
 
-  /** Guests go on. `done` once the peer does nothing any more and all it wrote is on disk. */
+  /** Stops the peer and leaves its guests running. Calls `done` once all work has ended and all writes are on disk. */
   stop(done: () => void): void {
     this.#state = 'stopping'
     if (this.context.binding.mismatch !== undefined) return this.#end(done)
-    // This peer goes on until no guest needs it for a lease, and others have taken over what it leads and votes in.
+    // The peer keeps running until no guest's lease depends on it, and other peers have taken over its leadership and
+    // votes.
     disarm(this.#guests.pairs, () => this.#groups.voters.handOver(() => this.#end(done)))
   }
 
   readonly ready = (): boolean => this.#state === 'ready' && this.#network.removal.failure() === undefined
 
-  /** Why the peer will not become ready without help, for people. */
+  /** Returns a message for the operator if the peer cannot become ready without help. */
   readonly unready = (): string | undefined => this.#network.removal.text()
 
   /** Performs one of OPERATIONS; its params were checked by the caller. */
@@ -276,7 +283,7 @@ export class Node {
     this.context.budgets.stop()
     this.#images.stop()
     this.#groups.stop()
-    // The store writes in order: once this is on disk, everything before it is.
+    // The store writes in order, so syncing this empty batch makes all earlier writes durable.
     binding.stop(() => ports.store.write([], true, () => done()))
   }
 }

@@ -11,77 +11,103 @@ import type { DiskChange } from '../vm/disk-slots.ts'
 
 export type Disks<Handle = unknown> = {
   /**
-   * Creates the disks of a VM, each from its image and grown to `bytes`. Disks that exist keep their data, and those that the state has
-   * after them are added (node/vm/disk-state.ts). CHUNK_MISSING when the chunk store lacks a part of an image.
+   * Creates the disks of a VM, each from its image and grown to `bytes`. Existing disks keep their data, and any
+   * further disks in `state` are added (node/vm/disk-state.ts). Fails with CHUNK_MISSING if the chunk store lacks a
+   * part of an image.
    *
-   * `variables`: the UEFI variables of that state, as `variables` returned them on the VM's earlier host. `origin`: what
-   * `originOf` returns for new disks; they get it and their variables in one step.
+   * `variables` are the UEFI variables of that state, as the method `variables` returned them on the VM's earlier host.
+   * `origin` is what `originOf` will return for new disks. New disks get both in one atomic step.
    */
   prepare(vm: VmId, state: DiskState, done: Done<Handle[]>, variables?: Uint8Array, origin?: string): void
   /**
-   * Grows, replaces and adds disks of a guest that is off (node/vm/disk-slots.ts). `madeFrom` stays as it is, so they are not stale
-   * afterwards. After a crash each disk is whole, with or without its change. `renewal`: what `renewalOf` returns; the disks get it
-   * with the changes, in one step.
+   * Grows, replaces and adds disks of a guest that is off (node/vm/disk-slots.ts). `madeFrom` stays as it is, so the
+   * disks do not count as stale afterwards. After a crash each disk is whole, with or without its change. `renewal` is
+   * the id that `renewalOf` will return. It is stored atomically with the changes.
    */
   change(vm: VmId, changes: readonly DiskChange[], done: Done<void>, renewal?: string): void
-  /** Before a container gets other images. `done` with whether its disk of changes is to stay; its next start then empties what has to go. */
+  /**
+   * Prepares a container for new images, and reports whether its writable disk is to be kept. The next start then
+   * deletes the files on that disk that have to go.
+   */
   readonly keepChanges?: (vm: VmId, terms: KeptChanges, done: Done<boolean>) => void
-  /** The id of the newest renewal of the VM's disks on this host (protocols/renewal.ts). */
+  /**
+   * Returns the id of the latest renewal, a request to replace disks, that this host has applied to the VM
+   * (protocols/renewal.ts).
+   */
   renewalOf(vm: VmId): string | undefined
-  /** The size of each disk, and the image that was its content when it was made or replaced. Undefined when it has no disks here. */
+  /**
+   * Returns each disk's size, and the image from which it was made or replaced. Returns undefined if the VM has no
+   * disks here.
+   */
   stateOf(vm: VmId): DiskState | undefined
-  /** About how much of a disk has been written, also while its guest runs. */
+  /** Estimates how much of a disk has been written. It also works while the guest runs. */
   readonly usedBytes?: (vm: VmId, slot: number, done: Done<number>) => void
   /** The id of the restore for which the VM's disks were made (protocols/points.ts). */
   originOf(vm: VmId): string | undefined
   /**
-   * Makes disks ready for a later `prepare` with the same images, which then takes no longer for large ones. Another call
-   * brings them to newer images, and writes only the difference. A restart of this peer deletes them. After a failure there are
-   * none, and `prepare` makes them. DISK_FULL when there is no room for what has to be written.
+   * Writes disks in advance, so that a later `prepare` with the same images is fast whatever their size. Another call
+   * updates them to newer images, and writes only the difference. A restart of this peer deletes staged disks. After a
+   * failure none are staged, and `prepare` creates the disks. Fails with DISK_FULL if the data does not fit.
    *
-   * `bytesMax`: a disk that needs more than that is completed while its guest runs.
+   * A disk for which more than `bytesMax` must be written is completed while its guest runs.
    */
   stage(vm: VmId, disks: DiskState, done: Done<void>, bytesMax?: number): void
-  /** These images are being fetched, and `stage` or `unstage` will follow. The driver may begin with the chunks that are here. */
+  /**
+   * Announces that these images are being fetched, and that `stage` or `unstage` will follow. The driver may start with
+   * the chunks that have arrived.
+   */
   readonly foresee?: (vm: VmId, disks: DiskState) => void
-  /** Deletes what `stage` has made, and ends a call in progress. */
+  /** Deletes the staged disks, and cancels a `stage` in progress. */
   unstage(vm: VmId, done: Done<void>): void
   /**
-   * The path of its folder, if that is not the one that this host had; with `vm`, also that of a pool which has its disks and is away. No
-   * disks are then made there, and none that it has are used.
+   * Returns the path of the disk folder if it is not the folder that this host had before, as when its disk is not
+   * mounted. With `vm`, it also returns the path of an unavailable pool that has the VM's disks. No disks are created
+   * or used in such a folder.
    */
   readonly unknownFolder?: (vm?: VmId) => string | undefined
-  /** Disks are made in the pool that their VM's spec names, and `prepare` brings them there. The data folder is not among these. */
+  /**
+   * Returns the host's pools, without the data folder. Disks are made in the pool that their VM's spec names, and
+   * `prepare` moves existing disks there.
+   */
   readonly pools?: () => readonly PoolState[]
-  /** QUOTA when disks of these images cannot fit. `what` names them. A `pool` that is undefined is the data folder, here and below. */
+  /**
+   * Fails with QUOTA if disks of these images cannot fit. `what` names them in the error. Here and below, an undefined
+   * `pool` means the data folder.
+   */
   readonly checkRoom?: (
     pool: string | undefined,
     what: string,
     images: readonly ImageData[],
     done: Done<void>,
   ) => void
-  /** Fails with QUOTA when the disks that this host has of the VM, as they are now, do not fit into that pool. */
+  /** Fails with QUOTA if the VM's disks on this host, at their present size, do not fit into `pool`. */
   readonly checkPoolChange?: (vm: VmId, name: string, pool: string | undefined, done: Done<void>) => void
   readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
   /** Whether the VM has disks on this host; kept copies do not count. */
   has(vm: VmId): boolean
   /** The images that the VM's disks were created from, in order; undefined when it has no disks here. */
   madeFrom(vm: VmId): readonly ImageId[] | undefined
-  /** Images whose manifests the driver needs for the VM's disks, also for staged ones. They may be others than `madeFrom`. */
+  /**
+   * Returns the images whose manifests the driver needs for the VM's disks, including staged disks. They may differ
+   * from `madeFrom`.
+   */
   neededImages(vm: VmId): readonly ImageId[]
   /** Images that the VM's disks were made from, and that they no longer need. This host may have deleted them. */
   readonly outgrown?: (vm: VmId) => readonly ImageId[]
   /** Whether the guest has overwritten much of `madeFrom`, or this host may lack those images. A move then begins with a capture. */
   readonly hasMovedOn?: (vm: VmId) => boolean
-  /** Without it the store and the disks each keep their own copy of the data. */
+  /**
+   * The driver's background work on disks. Without it, the chunk store and the disks each keep their own copy of the
+   * data.
+   */
   readonly upkeep?: Upkeep
-  /** A driver whose captures make deltas has this. */
+  /** The operations on deltas, present if this driver's captures make deltas. */
   readonly deltas?: Deltas
   /** The UEFI variables and the TPM of a VM (node/vm/firmware-state.ts); undefined when it has none. They stay with its disks. */
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void
   /** Turns the disks of a stopped VM into a kept copy named after `label`. A later `prepare` creates new disks. */
   archive(vm: VmId, label: string, details: KeptCopyDetails, done: Done<void>): void
-  /** The oldest first. */
+  /** Lists the kept copies, oldest first. */
   keptCopies(): KeptCopy[]
   /** Stores the disks of a kept copy as images, synced, and reads its UEFI variables. */
   captureKept(
@@ -90,44 +116,63 @@ export type Disks<Handle = unknown> = {
   ): void
   /** Bytes that `dropKeptCopy` would free. */
   keptCopyBytes(name: string, done: Done<number>): void
-  /** Deletes a kept copy. Done at once when it does not exist. */
+  /** Deletes a kept copy. It succeeds at once if the copy does not exist. */
   dropKeptCopy(name: string, done: Done<void>): void
   /** Deletes a VM's disks. */
   remove(vm: VmId, done: Done<void>): void
 }
 
-/** Keeps the data of disks once on this host (docs/internals/decisions/0026-disks-held-once.md). Guests run on meanwhile. */
+/**
+ * Background work that avoids storing the data of disks twice on this host
+ * (docs/internals/decisions/0026-disks-held-once.md). Guests keep running meanwhile.
+ */
 export type Upkeep = {
-  /** The pause between two calls of `merge`, if the driver wants another than the usual one. */
+  /** The interval between calls of `merge`, if the driver overrides the default. */
   readonly lookMs?: number
-  /** Called once, before the others. */
+  /** Gives the driver access to the image store. It is called once, before the other methods. */
   follow(store: StoreAccess): void
   /**
-   * Merges what has been written to one disk of these VMs or of a synchronous copy, if that is due. `done` with whether it has.
+   * Merges the written data of one disk into its base, if that is due for any of these VMs or for a synchronous copy.
+   * `done` gets whether a disk was merged.
    *
-   * @param leaving Those of them that are merged only if room is short.
+   * @param leaving The VMs that are moving away. They are merged only if disk space is short.
    */
   merge(vms: readonly VmId[], leaving: readonly VmId[], done: Done<boolean>): void
-  /** Has the chunk store hold the chunks of bases in place, and mends bases from it. */
+  /** Makes the chunk store use the chunks inside base files in place, and repairs bases from the store. */
   holdBases(done: Done<void>): void
-  /** Brings the disks of these VMs into the pools that their specs name; of a guest that runs, all that does not change. */
+  /**
+   * Moves the disks of these VMs into the pools that their specs name. For a running guest, only the parts that do not
+   * change are brought there.
+   */
   changePools(vms: readonly VmId[], done: Done<void>): void
 }
 
 /** Works on the deltas of recovery points in the chunk store (storage/images/disk-delta.ts). Its results are synced. */
 export type Deltas = {
-  /** Call it before a delta from another peer is recorded. It fails with IMAGE_INVALID unless that is a delta for a disk of this size. */
+  /**
+   * Validates a delta from another peer, and must be called before the delta is recorded. Fails with IMAGE_INVALID
+   * unless it is a delta for a disk of this size.
+   */
   accept(delta: DiskImage, diskBytes: number, done: Done<void>): void
-  /** Makes one delta that does what these do one after the other. */
+  /** Combines consecutive deltas into one delta with the same effect. */
   join(deltas: DiskState, diskBytes: number, done: Done<DiskImage>): void
-  /** Makes the image of a disk from an earlier image, followed by the deltas on it. The work gives way to guests unless it is urgent. */
+  /**
+   * Computes a disk's image from `chain`, which is an earlier image followed by its deltas. The work has lower priority
+   * than guests unless it is urgent.
+   */
   resolve(chain: DiskState, diskBytes: number, isUrgent: () => boolean, done: Done<Resolved>): void
 }
 
-/** `isDamaged`: the store has lost blocks that the image needs, and lists their chunks as damaged. */
+/**
+ * An image computed from deltas. `isDamaged` means that the store has lost blocks that the image needs, and lists their
+ * chunks as damaged.
+ */
 export type Resolved = DiskImage & { readonly isDamaged: boolean }
 
-/** `isShared`: the disk also has the changes of sidecars, or mounted files. */
+/**
+ * The new images of a container. `isShared` means that its writable disk also holds the changes of sidecars, or mounted
+ * files.
+ */
 export type KeptChanges = {
   readonly images: readonly { readonly slot: number; readonly image: ImageId }[]
   readonly isShared: boolean
@@ -138,25 +183,34 @@ export type ImageData = { readonly image: ImageId; readonly dataBytes: number }
 export type PoolState = {
   readonly name: string
   readonly path: string
-  /** The room for VMs. It is 0 for a pool that the configuration no longer names, and for one that has `shares`. */
+  /** The capacity for VMs. It is 0 for a pool that was removed from the configuration, and for a pool with `shares`. */
   readonly capacityBytes: number
   readonly totalBytes: number
   readonly freeBytes: number
-  /** Those with their disks in it. */
+  /** The VMs whose disks are in this pool. */
   readonly vms: readonly VmId[]
-  /** Also of kept copies and synchronous copies. */
+  /** Whether the pool has any disks, including kept copies and synchronous copies. */
   readonly hasDisks: boolean
   readonly hasChunks: boolean
-  /** This pool lies on the file system of the pool `with`, and uses its capacity. `mark` is the file that an operator has yet to make to confirm that. */
+  /**
+   * Set if this pool is on the file system of the pool `with`, and uses that pool's capacity. `mark` is the file that
+   * an operator has yet to create to confirm this.
+   */
   readonly shares?: { readonly with: string; readonly mark: string }
-  /** `why` follows its name: `is missing`. `link` is what an operator deletes to give it up. */
+  /**
+   * Set while the pool is unavailable. `why` follows the pool's name in a sentence, as `is missing` does. An operator
+   * deletes `link` to give the pool up.
+   */
   readonly away?: { readonly why: string; readonly link: string }
 }
 
 export type FolderUsage = {
   readonly totalBytes: number
   readonly freeBytes: number
-  /** `name` begins with the id of a VM; of `bases`, which several of them share, it is that of an image. */
+  /**
+   * The items that use space in the folder. `name` begins with a VM's id, or is an image's id for `bases`, which VMs
+   * share.
+   */
   readonly items: readonly {
     readonly kind: 'vms' | 'copies' | 'kept' | 'bases'
     readonly name: string
@@ -166,20 +220,23 @@ export type FolderUsage = {
 
 /** What a driver needs of node/features/images/store/. */
 export type StoreAccess = {
-  /** The chunks that images need. */
+  /** Collects the names of all chunks that images need. */
   mark(done: Done<ChunkNames>): void
   /** Deletes those of the images that nothing refers to. A later `mark` leaves them out. */
   discard(images: readonly ImageId[]): void
   /** Collects garbage at once. */
   freeSpace(done: () => void): void
-  /** The images of these VMs and of their points, and those that other VMs, names, pins, fleets and volumes keep on this host. */
+  /**
+   * Returns in `own` the images of the VMs that `isOwn` selects, and of their recovery points. `others` are the images
+   * that other VMs, names, pins, fleets and volumes keep on this host.
+   */
   imagesByOwner(isOwn: (vm: VmId) => boolean): ImagesByOwner
 }
 
 export type ImagesByOwner = { readonly own: readonly ImageId[]; readonly others: readonly ImageId[] }
 
 export type CapturedDisk = DiskImage & {
-  /** Of the chunks that the store did not have. */
+  /** The total size of the captured chunks that the store did not have yet. */
   readonly newBytes: number
   /** About how much of the disk was written on this host. */
   readonly overlayBytes: number
@@ -187,7 +244,10 @@ export type CapturedDisk = DiskImage & {
   readonly delta?: { readonly bytes: number; readonly base: ChainBase | undefined }
 }
 
-/** A merge has made this image. Its overlay was frozen `earlierDeltas` points ago, so the deltas of those points apply on top of it. */
+/**
+ * An image that a merge has made, as the base of a chain of deltas. Its overlay was frozen `earlierDeltas` points ago,
+ * so the deltas of those points apply on top of it.
+ */
 export type ChainBase = DiskImage & { readonly earlierDeltas: number }
 
 export type KeptCopyDetails = {
@@ -195,7 +255,7 @@ export type KeptCopyDetails = {
   readonly atMs: number
   /** The state of the disks; empty when they were never captured. */
   readonly content: DiskState
-  /** The recovery point that the disks are to become. `atMs`: when its guest was stopped, if that is known. */
+  /** The recovery point that the disks are to become. `atMs` is when the guest was stopped, if that is known. */
   readonly point?:
     | (Pick<Point, 'cause' | 'epoch' | 'name' | 'spec'> & {
         readonly guest?: 'off'
@@ -205,17 +265,17 @@ export type KeptCopyDetails = {
 }
 
 export type KeptCopy = KeptCopyDetails & {
-  /** Unique on this host. */
+  /** The kept copy's name, which is unique on this host. */
   readonly name: string
   readonly vm: VmId
-  /** As `neededImages` of a VM. */
+  /** The images whose manifests the driver needs for the kept copy's disks. */
   readonly neededImages: readonly ImageId[]
 }
 
 export const deltasOf = (disks: Pick<Disks, 'deltas'>): Deltas =>
   disks.deltas ?? refuse({ code: 'UNSUPPORTED', what: 'deltas with this driver' })
 
-/** Whether a folder with disks is not mounted. What this host does not find may then be there. */
+/** Returns whether a folder with disks is not mounted. Disks that this host cannot find may then be in that folder. */
 export const hasUnmountedDisks = (disks: Pick<Disks, 'pools' | 'unknownFolder'>): boolean =>
   disks.unknownFolder?.() !== undefined ||
   disks.pools?.().some(({ away, hasDisks }) => away && hasDisks) === true

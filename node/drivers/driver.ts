@@ -1,7 +1,8 @@
 /**
- * Port: one way to run VMs. Real: qemu/driver.ts; simulated: simulator/driver.ts. A host reaches its drivers through drivers.ts.
+ * The interface of a driver, which is one way to run VMs. qemu/driver.ts is a real driver, and simulator/driver.ts a
+ * simulated one. A host reaches its drivers through drivers.ts.
  *
- * `Handle` is what the driver's disks give to its guests. Nothing else looks into it.
+ * `Handle` is the value that the driver's `disks` pass to its `guests`. It is opaque to all other code.
  */
 import type { DiskWork } from '../../protocols/disk-work.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
@@ -21,63 +22,84 @@ import type { VmSpec } from '../vm/spec.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
-  /** Several drivers may share them. */
+  /** The storage of the VMs' disks, which several drivers may share. */
   readonly disks: Disks<Handle>
   /**
    * Fails as `Guests.start` would for what this host lacks or forbids, and changes nothing. The VM need not be on this host. A driver's
    * start has to run the same code, because a standby is armed by this answer.
    */
   readonly checkStart?: (spec: VmSpec, done: Done<void>) => void
-  /** Without it a VM cannot leave its host. */
+  /** Stores a VM's disks as images. Without it a VM cannot leave its host. */
   readonly capture?: Capture
-  /** How far it is with long work on the VM. It gives up work that stalls, so callers need no deadline of their own meanwhile. */
+  /**
+   * Returns the progress of a long operation on the VM. The driver aborts an operation that stalls, so callers need no
+   * deadline of their own meanwhile.
+   */
   readonly workOn?: (vm: VmId) => DiskWork | undefined
-  /** Without it no guest goes on from the memory of a snapshot. */
+  /** Resumes a guest from the memory in a snapshot, if the driver supports that. */
   readonly resumeFrom?: ResumeFrom
-  /** Changes the devices of a guest that runs. May be repeated after a failure. Without it every change waits for the next start. */
+  /**
+   * Hot-plugs devices of a running guest. It may be repeated after a failure. Without it, every change waits for the
+   * next start.
+   */
   readonly plug?: (vm: VmId, plugs: Plugs, done: Done<Machine>) => void
-  /** Without it guests are shut down for a move. */
+  /** Live migration of guests. Without it, guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
-  /** Has another system move a guest to that host. Its end here is reported when the result is disposed of. */
+  /**
+   * Asks an external system to move a guest to `host`. The guest's end on this host is reported when the result is
+   * disposed of.
+   */
   readonly migrate?: (vm: VmId, spec: VmSpec, host: string, done: Done<Disposable>) => void
-  /** Without it a VM gets no synchronous copy. */
+  /** Synchronous copies of disks, if the driver supports them. */
   readonly pairing?: Pairing
   readonly files?: ReadFiles
-  /** The stream carries a tar archive, and ends once all is on disk. @param off The VM has no guest, and nothing else works on its disks until `ended`. */
+  /**
+   * Opens the stream for `vm cp`. It carries a tar archive, and ends once all data is on disk.
+   * @param off Given if the VM is stopped. Nothing else then works on its disks until the driver calls `ended`.
+   */
   copy?(
     this: void,
     order: FileCopy,
     off: { machine: MachineConfig<Handle>; ended(): void } | undefined,
     done: Done<GuestSocket>,
   ): void
-  /** The names of the host's folders that its guests may mount. */
+  /** The names of the host's folders that this driver's guests may mount. */
   readonly folders?: readonly string[]
   readonly console?: GuestConsole
   readonly health?: GuestHealth
-  /** What its guests can have on this host. Without an answer: what the first release knew. */
+  /**
+   * Returns the features that this driver's guests can have on this host. Without a result, the features of the first
+   * release are assumed.
+   */
   readonly abilities?: () => Abilities | undefined
-  /** Why it can start nothing on this host now, with the remedy: `apt-get install runc`. Asked with every sample, so it is quick. */
+  /**
+   * Returns why the driver cannot start any guest at present, with a fix such as `apt-get install runc`. It must be
+   * fast, because it is called for every load sample.
+   */
   readonly lacks?: () => string | undefined
-  /** Chunks that its disks contain, and that a move to this host therefore need not send. */
+  /** The chunks in this driver's disks, which a move to this host therefore need not send. */
   readonly chunks?: Bases
-  /** For a driver whose guests others can start. Called once, before `inspect`. */
+  /**
+   * Gives the driver access to this host's grants, which it needs if other programs can start its guests. It is called
+   * once, before `inspect`.
+   */
   readonly follow?: (granted: Granted) => void
 }
 
 /**
- * Stores the content of a VM's disks as images, synced: all disks as they are at one moment, while a guest that runs goes on. Reads only
- * what was written since the last capture of a running guest, or else since the disks were created. BUSY while another capture of the VM
- * is in progress.
+ * Stores the content of a VM's disks as images, and syncs them. All disks are captured at the same instant, and a
+ * running guest keeps running. It reads only what was written since the last capture of the running guest, or else
+ * since the disks were created. Fails with BUSY while another capture of the VM is in progress.
  *
- * `moment`: of a recovery point. Such a capture ends with BUSY when a move needs the disks or the guest.
+ * `moment` is given for a recovery point. Such a capture ends with BUSY when a move needs the disks or the guest.
  */
 export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) => void
 
-/** The VMs of this host that name a driver. */
+/** A driver's view of the VMs that are granted to this host and that use the driver. */
 export type Granted = {
   vms(): readonly VmId[]
-  /** Undefined without a grant, and for a VM that is deleted. */
+  /** Returns a VM's grant, or undefined if it has none or is being deleted. */
   of(vm: VmId): { readonly epoch: Epoch; readonly spec: string } | undefined
-  /** The pool in the spec of a VM that is here, or on its way. */
+  /** Returns the pool in the spec of a VM that is on this host or is moving to it. */
   readonly poolOf: (vm: VmId) => string | undefined
 }

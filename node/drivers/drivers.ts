@@ -1,8 +1,11 @@
 /**
- * The drivers of this host, by name. A VM's spec names its driver; `guests`, `disks` and `access` pass each call to that one.
+ * The drivers of this host, by name. A VM's spec names its driver; `guests`, `disks` and `access` pass each call to
+ * that driver.
  *
- * Calls that delete go to every driver: after a restart this host may have what a cancelled move has made, and no spec for it.
- * Invariant: a VM whose driver cannot list its guests is reported as unknown. A list that only left it out would report it as stopped.
+ * Calls that delete go to every driver, because after a restart this host may have leftovers of a cancelled move
+ * without their spec.
+ * Invariant: a VM whose driver cannot list its guests is reported as unknown. A list that only left it out would report
+ * it as stopped.
  */
 import type { DiskWork } from '../../protocols/disk-work.ts'
 import { describeFailure } from '../../protocols/errors.ts'
@@ -20,13 +23,13 @@ import { QEMU, driverOf, isOfProgram } from '../vm/runtimes.ts'
 import { poolIn } from '../vm/pools.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 
-/** A record, a grant or an offer. */
+/** Anything that holds a VM's spec as text: a record, a grant or the offer of a move. */
 type Stored = { readonly spec: string }
 type NameIn = (spec: VmSpec) => string | undefined
 
-/** Every sample of the host carries it. */
+/** The length limit of the text about what a driver lacks, because every load sample of the host carries that text. */
 const LACKS_LENGTH_MAX = 200
-/** Too little for the files of a new VM. */
+/** A pool with less free space counts as full, because the files of a new VM would not fit. */
 const POOL_FULL_BYTES = 16 * 1024 ** 2
 
 function faultOf({ away, freeBytes }: PoolState): { fault?: string } {
@@ -36,12 +39,12 @@ function faultOf({ away, freeBytes }: PoolState): { fault?: string } {
 
 export class Drivers {
   readonly all: readonly Driver[]
-  /** The driver of a spec that names none. A host publishes its accelerator. */
+  /** The default driver, for specs that name no driver. The host publishes this driver's accelerator. */
   readonly main: Driver
   readonly guests: Guests
   readonly disks: Disks
   readonly access: GuestPort
-  /** Of the default driver: a standby knows no spec for its copies. */
+  /** Synchronous copies always use the default driver, because a standby has no spec for its copies. */
   readonly pairing: Pairing
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn
@@ -49,7 +52,7 @@ export class Drivers {
   #grantOf: Granted['of'] = () => undefined
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
 
-  /** @param nameIn The driver that a spec names. */
+  /** @param nameIn Returns the name of the driver that a spec asks for. */
   constructor(
     byName: { readonly [QEMU]: Driver; readonly [name: string]: Driver },
     nameIn: NameIn = driverOf,
@@ -64,7 +67,7 @@ export class Drivers {
     this.pairing = this.main.pairing ?? NO_PAIRING
   }
 
-  /** Called once, by reconciliation: it knows the VMs of this host, and the spec under which each is here. */
+  /** Gives the drivers access to this host's VMs and their specs. The reconciler calls it once. */
   follow<V>(
     vms: ReadonlyMap<VmId, V>,
     storedOf: (local: V) => Stored | undefined,
@@ -77,10 +80,16 @@ export class Drivers {
       driver.follow?.({ vms: () => this.vmsOf(driver), of: grantOf, poolOf: this.poolOf })
   }
 
-  /** A guest that runs has the spec of its start, and its grant the newer one. */
+  /**
+   * Returns the pool that a VM should be in. The grant is preferred, because a running guest still has the older spec
+   * of its start.
+   */
   readonly poolOf: Granted['poolOf'] = (vm) => poolIn(this.#grantOf(vm) ?? this.#storedOf(vm))
 
-  /** The workload of a program runs on when its runtime is taken out of the configuration. */
+  /**
+   * Returns why the state of a driver program's VM is unknown, if it is. Such a workload keeps running when its runtime
+   * is removed from the configuration.
+   */
   whyUnknown(vm: VmId): string | undefined {
     const stored = this.#storedOf(vm)
     if (stored === undefined || !isOfProgram(specOf(stored))) return undefined
@@ -89,7 +98,10 @@ export class Drivers {
     return driver ? driver.guests.whyUnknown?.(vm) : `the configuration of its host has no runtime ${name}`
   }
 
-  /** The VMs for which a driver may have a guest: those that name it, and those that did when it made their disks. */
+  /**
+   * Returns the VMs for which a driver may have a guest: VMs whose spec names it, and VMs whose disks it has made under
+   * an earlier spec.
+   */
   vmsOf(driver: Driver): VmId[] {
     return [...this.#vms.keys()].filter((vm) => this.of(vm) === driver || driver.disks.has(vm))
   }
@@ -98,18 +110,24 @@ export class Drivers {
     return this.namedIn(this.#storedOf(vm))
   }
 
-  /** The default driver stands in for one that this host lacks. So ask `missingFor` before a guest starts or arrives. */
+  /**
+   * Returns the driver that a spec names, or the default driver if this host lacks that one. So check `missingFor`
+   * before a guest starts or arrives.
+   */
   namedIn(stored: Stored | undefined): Driver {
     return this.#byName.get(this.#nameOf(stored)) ?? this.main
   }
 
-  /** Like `unsupportedIn`: the driver that the spec names, if this host lacks it. */
+  /** Returns the spec's driver if this host lacks it, in the same list form as `unsupportedIn`. */
   missingFor(stored: Stored): string[] {
     const name = this.#nameOf(stored)
     return this.#byName.has(name) ? [] : [`driver ${name}`]
   }
 
-  /** Whether this host can start a guest of that spec. Every start asks this, and so does a host that promises one. */
+  /**
+   * Checks that this host can start a guest of this spec. Every start runs this check, and so does a host that promises
+   * a later start.
+   */
   checkStart(stored: Stored, done: Done<void>): void {
     const spec = specOf(stored)
     const [unknown] = [...this.missingFor(stored), ...unsupportedIn(stored)]
@@ -170,7 +188,8 @@ function routedGuests(drivers: Drivers): Guests {
   const handlers: ((event: MachineEvent) => void)[] = []
   const inspect = (driver: Driver, done: Done<Machine[]>): void =>
     driver.guests.inspect((outcome) => {
-      // The default driver may have a guest of any VM, also of one that this host has no spec for.
+      // A failure of the default driver fails the whole list, because that driver may have a guest of any VM, even one
+      // without a spec on this host.
       if (outcome.ok || driver === drivers.main) return done(outcome)
       const why = describeFailure(outcome.failure)
       for (const vm of drivers.vmsOf(driver))
@@ -257,7 +276,10 @@ function routedAccess(drivers: Drivers): GuestPort {
   }
 }
 
-/** In place of a call that the driver does not have. Like most calls it has `done` last. */
+/**
+ * Returns a stub for a method that a driver lacks. The stub passes UNSUPPORTED to its last argument, which must be
+ * `done`.
+ */
 const lacking =
   (what: string) =>
   (...args: [...unknown[], Done<never>]): (() => void) => {

@@ -1,17 +1,20 @@
-/** The parts of a driver (driver.ts) that reach into its guests. */
+/** The interfaces of a driver (driver.ts) for accessing its guests: consoles, logs, commands and connections. */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
-/** `name` is for people: the text of failures. */
+/** Identifies a guest. `name` is used only in error messages. */
 export type GuestVm = { readonly id: VmId; readonly name: string }
 
-/** A connection with a device of a guest: bytes, in order. */
+/** An ordered byte stream to a device of a guest. */
 export type Wire = {
-  /** False: the bytes are taken, but write no more until `onDrain`. */
+  /**
+   * Writes bytes. If it returns false, the bytes were accepted, but the caller must wait for `onDrain` before writing
+   * more.
+   */
   write(bytes: Uint8Array): boolean
   onData(handler: (bytes: Uint8Array) => void): void
   onDrain(handler: () => void): void
-  /** The guest has ended, or `close` was called. */
+  /** Registers a handler that runs when the guest has ended or `close` was called. */
   onClose(handler: () => void): void
   pause(): void
   resume(): void
@@ -19,9 +22,9 @@ export type Wire = {
 }
 
 export type ConsoleWire = Wire & {
-  /** What the guest wrote before. */
+  /** The guest's recent output from before this connection. */
   readonly recent: Uint8Array
-  /** The guest was started by a version that gave it no console: it can be watched only. */
+  /** Whether the console can only be watched, because an older release started the guest without an input for it. */
   readonly isReadOnly: boolean
 }
 
@@ -32,7 +35,10 @@ export type GuestCommand = {
   readonly sidecar?: string | undefined
 }
 
-/** Of `vm cp`. `entry`: the archive goes in, and has this one file or folder, or `.` for the content of one. */
+/**
+ * A request of `vm cp`. `entry` is set for a copy into the container. It names the archive's only file or folder, or is
+ * `.` for a folder's content.
+ */
 export type FileCopy = {
   readonly vm: GuestVm
   readonly sidecar?: string | undefined
@@ -46,7 +52,7 @@ export type CommandResult = {
   readonly signal?: number | undefined
   readonly output: Uint8Array
   readonly errors: Uint8Array
-  /** The agent keeps the first 16 MiB of each. */
+  /** Whether the output was truncated. The agent keeps the first 16 MiB of each stream. */
   readonly isCut: boolean
 }
 
@@ -57,24 +63,27 @@ export type GuestAddress = {
   readonly source: 'agent' | 'neighbour'
 }
 
-/** A TCP server of a guest. `isForward`: a port of the host, where QEMU accepts connections whatever the guest does. */
+/**
+ * The address of a guest's TCP server. `isForward` means a forwarded port of the host, where QEMU accepts connections
+ * whatever the guest does.
+ */
 export type ServerAddress = {
   readonly address: string
   readonly port: number
   readonly isForward: boolean
-  /** In place of `address`: at the guest's card on this network. */
+  /** If set, the server is reached at the guest's NIC on this network, and `address` is ignored. */
   readonly network?: string
-  /** It has to answer an HTTP GET of this path with a status from 200 to 399. */
+  /** If set, the server must answer an HTTP GET of this path with a status from 200 to 399. */
   readonly path?: string
 }
 
-/** How a host reaches its guest, by the kind of the card. `card` counts from 0. */
+/** The route from a host to its guest, by the kind of NIC. `card` is the NIC's index, from 0. */
 export type GuestPath =
   | { readonly kind: 'network'; readonly network: string }
   | { readonly kind: 'user'; readonly card: number }
   | { readonly kind: 'bridge'; readonly address: string }
 
-/** A TCP connection whose directions end on their own: what is used of Node's sockets. */
+/** A TCP connection that can be half-closed. It is the part of Node's `Socket` that this code uses. */
 export type GuestSocket = {
   readonly readableEnded: boolean
   readonly writableLength: number
@@ -89,11 +98,11 @@ export type GuestSocket = {
 
 export type LogPart = {
   readonly text: string
-  /** Where the next part begins: for `after`. */
+  /** The position at which the next part begins, to be passed as `after`. */
   readonly cursor: string
-  /** More follows at once. */
+  /** Whether more of the log is available at once. */
   readonly hasMore: boolean
-  /** What followed `after` is not there any more; this is the end of the log. */
+  /** Whether the position `after` was not found, so that output is missing and this part is the end of the log. */
   readonly isCut: boolean
 }
 
@@ -101,22 +110,28 @@ export type GuestPort = GuestConsole & GuestHealth
 
 /** What checks and commands in a guest need. */
 export type GuestHealth = {
-  /** Runs a command through the guest's agent. The function ends the wait, and in a container the command too. */
+  /**
+   * Runs a command through the guest's agent. The returned function cancels the wait, and in a container it also kills
+   * the command.
+   */
   run(vm: GuestVm, command: GuestCommand, done: Done<CommandResult>): () => void
-  /** From the guest's agent, if it answers soon, else from the host's neighbour table. */
+  /**
+   * Gets the addresses of the NICs in `macs` from the guest's agent if it answers soon, or else from the host's
+   * neighbour table.
+   */
   addresses(vm: GuestVm, macs: readonly string[], done: Done<GuestAddress[]>): void
-  /** Whether that server accepts a connection, which is closed at once. */
+  /** Checks that a guest's server accepts a connection, which is closed at once. */
   connect(vm: GuestVm, server: ServerAddress, timeoutMs: number, done: Done<void>): void
-  /** A TCP connection that the guest has accepted. It is destroyed when the guest ends or leaves. */
+  /** Opens a TCP connection that the guest has accepted. The socket is destroyed when the guest ends or moves away. */
   dial(vm: GuestVm, path: GuestPath, port: number, done: Done<GuestSocket>): void
 }
 
 export type GuestConsole = {
   console(vm: GuestVm, done: Done<ConsoleWire>): void
   screen(vm: GuestVm, done: Done<Wire>): void
-  /** The end of the serial log, or with `after` what follows it. Also of a VM that is off. */
+  /** Reads the serial log from the cursor `after`, or its end if `after` is empty. It also works for a stopped VM. */
   log(vm: VmId, after: string, done: Done<LogPart>): void
-  /** Puts the end of the log that the VM had on another host before the one that it has here. */
+  /** Stores the end of the VM's log from its previous host, to be shown before the log of this host. */
   putEarlierLog(vm: VmId, log: Uint8Array, done: Done<void>): void
   /** Whether the log of another host was put here, or this host was the first. */
   hasEarlierLog(vm: VmId, done: Done<boolean>): void

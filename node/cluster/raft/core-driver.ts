@@ -2,8 +2,8 @@
  * Drives one log of a group: feeds events to its Raft core and performs the effects, all effects of one event before
  * the next event. An event that an effect causes waits in a queue.
  *
- * A message with `after` leaves only when that write is durable. A failed write (full disk) is tried again until it
- * succeeds, and later writes wait for it. Effects that concern the replicated state or a client go to
+ * A message with `after` is sent only when the write that it names is durable. A failed write (full disk) is tried
+ * again until it succeeds, and later writes wait for it. Effects that concern the replicated state or a client go to
  * node/cluster/raft/group.ts. When the group starts a new generation, this log ends and a new driver takes over.
  */
 import type { Clock, Dice } from '../../../protocols/clock.ts'
@@ -47,14 +47,14 @@ export type HostEffect = Exclude<RaftEffect, { kind: 'send' | 'store' }>
 
 type Hooks = {
   perform(effect: HostEffect): void
-  /** The queue is empty, and all effects are performed. */
+  /** Called when the event queue is empty and all effects are performed. */
   settled(): void
-  /** A write has failed, and will be tried again. */
+  /** Called each time that a write fails. The write will be retried. */
   unwritable(failure: Failure): void
-  /** The disk refuses the log, or accepts it again. */
+  /** Called when the disk begins to refuse writes of the log, or accepts them again. */
   writabilityChanged(unwritable: Failure | undefined): void
   appliedIndex(): number
-  /** The state; undefined when it is too large for a snapshot. */
+  /** Returns a snapshot of the state, or undefined if the state is too large. */
   capture(): Snapshot | undefined
 }
 
@@ -68,15 +68,16 @@ export class CoreDriver {
   readonly #tasks: Tasks
   readonly #writer: LogWriter
   readonly #backup: SoleVoterBackup
-  /** The newest commit index that was noted on disk. */
+  /** The newest commit index that was written to disk. */
   #notedIndex = 0
   /**
-   * Events that the core has not taken yet. One event's effects cause only a few: two or three by the group itself, and
-   * one for each answered client that asks again, of which there are PROPOSALS_MAX and READS_MAX at most.
+   * The events that the core has not processed yet. The queue is bounded: one event causes two or three more in the
+   * group itself, and one for each answered client that asks again. There are at most PROPOSALS_MAX and READS_MAX such
+   * clients.
    */
   #queue: RaftEvent[] = []
   #feeding = false
-  /** Proposals of this turn of the event loop; PROPOSALS_MAX at most. */
+  /** The proposals that are batched in this turn of the event loop, at most PROPOSALS_MAX. */
   #gathered: Proposal[] = []
   #peers: { readonly of: readonly MemberId[]; readonly peers: ReadonlySet<PeerId> } = {
     of: [],
@@ -129,7 +130,7 @@ export class CoreDriver {
     this.#writer.start()
   }
 
-  /** No event is taken, no message sent and no write started after this. */
+  /** Stops the driver. Afterwards no event is processed, no message is sent and no write is started. */
   stop(): void {
     this.#queue = []
     this.#writer.stop()
@@ -137,7 +138,10 @@ export class CoreDriver {
     this.#tasks.stop()
   }
 
-  /** The group started `generation` without this log. @returns The log that takes its place. */
+  /**
+   * Stops this log, because the group has started `generation` without it.
+   * @returns The log that replaces it.
+   */
   supersede(generation: number): Opened {
     this.stop()
     const { clock, dice } = this.#ports
@@ -184,19 +188,19 @@ export class CoreDriver {
       if (peerOf(member) === peer) this.feed({ kind: 'unreachable', peer: member })
   }
 
-  /** Called when entries were applied: the notes on disk follow a little later. */
+  /** Schedules the writes of the commit index and of a sole voter's backup. It is called after entries were applied. */
   scheduleNotes(): void {
     this.#backup.schedule()
     this.#tasks.soon('commit note', COMMIT_NOTE_MS, () => this.#noteCommit())
   }
 
-  /** Called before this peer stops. */
+  /** Writes the commit index and a sole voter's backup at once. It is called before this peer stops. */
   writeNotes(): void {
     this.#backup.write()
     this.#noteCommit()
   }
 
-  /** Why the newest write failed; undefined once one succeeded. */
+  /** The failure of the latest write, or undefined if that write succeeded. */
   get unwritable(): Failure | undefined {
     return this.#writer.unwritable
   }
@@ -205,9 +209,9 @@ export class CoreDriver {
     return status(this.raft)
   }
 
-  /** The leader, if this peer leads, or is a member and has heard from the leader within two election timeouts. */
+  /** Returns the leader, if this peer leads, or is a member and has heard from the leader within two election timeouts. */
   heardLeader(): PeerId {
-    // The ticker of a member without a vote sleeps.
+    // Missed ticks are delivered first, because the ticker of a non-voting member sleeps.
     if (!this.#tasks.isStopped && !this.#feeding) this.#ticker.catchUp()
     const { role, leader, electionElapsed, electionTimeout, restTicks, configuration } = this.raft
     // A removed member hears nothing more, however recent its last contact is. A new member does not know any members
@@ -220,14 +224,15 @@ export class CoreDriver {
 
   isMember(peer: PeerId): boolean {
     const members = membersOf(this.raft.configuration)
-    // Asked for every peer again and again, while the configuration hardly ever changes.
+    // The set is cached, because this method is called often for every peer, and the configuration rarely changes.
     if (this.#peers.of !== members) this.#peers = { of: members, peers: new Set(members.map(peerOf)) }
     return this.#peers.peers.has(peer)
   }
 
   /**
-   * Lets a restarted peer know its newest state without a leader. Invariant: a noted index was applied here, so it is committed, and
-   * its entries were handed to the disk before the note.
+   * Stores the applied index as the commit index, so that a restarted peer knows its newest state without a leader.
+   *
+   * Invariant: a stored index was applied here, so it is committed, and its entries were handed to the disk before it.
    */
   #noteCommit(): void {
     const index = this.#hooks.appliedIndex()
@@ -236,7 +241,10 @@ export class CoreDriver {
     this.#ports.store.write([commitOp(this.#group, index)], false, () => {})
   }
 
-  /** The log may be half changed. A request that has fed the event would contain the exception, so a timer throws it again. */
+  /**
+   * Crashes the peer after a bug, because the log may be half changed. The error is rethrown from a timer, because the
+   * request handler that fed the event would catch it.
+   */
   #endPeer(error: unknown): void {
     this.stop()
     this.#ports.clock.after(0, () => {
@@ -250,14 +258,14 @@ export class CoreDriver {
     for (const proposals of pagesOf(gathered)) this.feed({ kind: 'propose', proposals })
   }
 
-  /** Called by the ticker, on its own or because it catches up before another event. */
+  /** Delivers ticks to the core. The ticker calls it from its timer, or while catching up before another event. */
   #tick(count: number): void {
     if (this.#feeding) this.#step({ kind: 'tick', count })
     else this.feed({ kind: 'tick', count })
   }
 
   #step(event: RaftEvent): void {
-    // An effect may end this log; its remaining effects are void.
+    // An effect may stop this log. The remaining effects are then skipped.
     for (const effect of step(this.raft, event)) if (!this.#tasks.isStopped) this.#perform(effect)
   }
 
@@ -267,7 +275,10 @@ export class CoreDriver {
     this.#writer.write(effect.token, [...storeOps(this.#group, effect), ...this.#backup.dropped(effect)])
   }
 
-  /** A leader that cannot write applies nothing, though a majority may still commit: another member has to lead. */
+  /**
+   * Transfers leadership when this leader's writes are stuck. Such a leader applies nothing, even though a majority may
+   * still commit.
+   */
   #handOver(): void {
     const to = this.raft.role === 'leader' ? successorOf(this.status()) : undefined
     if (to !== undefined) this.feed({ kind: 'transfer', to })

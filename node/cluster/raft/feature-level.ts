@@ -15,8 +15,8 @@ export class GroupFeatureLevel {
   #isProposing = false
 
   /**
-   * `known`: the level of this version; simulations set others. `knownOutside`: what reachable followers know that are
-   * not members.
+   * `known` is the feature level of this version, which simulations override. `knownOutside` returns the lowest level
+   * among reachable peers that follow the log without being members.
    */
   constructor(group: Levelled, known = FEATURE_LEVEL, knownOutside: () => number = () => Infinity) {
     this.#group = group
@@ -24,14 +24,17 @@ export class GroupFeatureLevel {
     this.#knownOutside = knownOutside
   }
 
-  /** Called a few times a second, and when a member may have reported its level. */
+  /**
+   * Proposes a higher level if all peers know it. It is called a few times a second, and when a member may have
+   * reported its level.
+   */
   update(): void {
     const { role, level: agreed } = this.#group
     if (role !== 'leader' || agreed >= this.#known || this.#isProposing) return
     const level = Math.min(levelToRaise(this.#group.status(), agreed) ?? agreed, this.#knownOutside())
     if (level <= agreed) return
     this.#isProposing = true
-    // If it fails, the next update proposes it again.
+    // If the proposal fails, the next update repeats it.
     this.#group.submit({ kind: 'feature', level }, () => (this.#isProposing = false))
   }
 }

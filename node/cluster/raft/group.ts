@@ -45,27 +45,30 @@ export type GroupTerms<State> = {
   readonly peer: PeerId
   /** Repairs the state of a damaged log (node/cluster/raft/open-log.ts); without it there is no repair. */
   readonly mend?: Mend<State>
-  /** Feature level of this version; tests of upgrades set others. */
+  /** The feature level of this version. Tests of upgrades override it. */
   readonly known?: number
-  /** It reports no higher level, so that the group stays where an earlier version can follow. */
+  /**
+   * The highest feature level that this member reports. It keeps the group at a level that an earlier version can
+   * follow.
+   */
   readonly levelMax?: number | undefined
-  /** Whether a log of one generation replaces a log of another; without it the higher number does. */
+  /** Returns whether a log of generation `heard` replaces a log of generation `own`. By default the higher number wins. */
   readonly outranks?: (heard: number, own: number) => boolean
 }
 
 export type GroupEvents<Command> = {
-  /** After each applied command, except for those that are replayed at the start. */
+  /** Called after each applied command, except for commands that are replayed at startup. */
   applied(command: Command, outcome: Outcome<unknown>): void
-  /** A snapshot replaced the whole state. */
+  /** Called when a snapshot has replaced the whole state. */
   restored(): void
-  /** Entries of any kind were applied, or a snapshot was. */
+  /** Called when entries of any kind, or a snapshot, were applied. */
   moved(): void
   role(role: Role, leader: PeerId): void
-  /** The log was quarantined while this peer ran; `opened` says why. */
+  /** Called when the log is quarantined while this peer runs. `Group.opened` has the reason. */
   quarantined(): void
-  /** The group is at a feature level that this version does not know. */
+  /** Called when the group reaches a feature level that this version does not know. */
   halted(level: number): void
-  /** The disk refuses the log, or accepts it again. */
+  /** Called when the disk begins to refuse writes of the log, or accepts them again. */
   writabilityChanged(unwritable: Failure | undefined): void
 }
 
@@ -73,11 +76,11 @@ export class Group<State, Command> {
   readonly name: string
   /** Feature level of this version. */
   readonly known: number
-  /** The level that this member reports. */
+  /** The feature level that this member reports to the leader. */
   readonly offered: number
   /** How the log was found at start, and why the newest quarantined log was quarantined. */
   opened: Pick<Opened, 'how' | 'why'> & { readonly reason: Reason | undefined }
-  /** As heard by this peer, or reported by the peer whose log it follows; empty when unknown. */
+  /** The group's leader, as this peer has heard it or as its log source reports it. Empty if unknown. */
   leader: PeerId = ''
   role: Role = 'follower'
 
@@ -131,7 +134,7 @@ export class Group<State, Command> {
     this.#log = this.#drive(found)
   }
 
-  /** This peer's id as a member; a new log has a new one. */
+  /** This peer's Raft member id. Each new log gets a new id. */
   get member(): MemberId {
     return this.#log.owner.member
   }
@@ -146,7 +149,7 @@ export class Group<State, Command> {
     this.#state.start()
   }
 
-  /** After this no message is taken or sent, and no client is answered. */
+  /** Stops the group. Afterwards no message is processed or sent, and no client is answered. */
   stop(): void {
     this.#log.writeNotes()
     this.tasks.stop()
@@ -167,16 +170,17 @@ export class Group<State, Command> {
       if (isHigher || this.#lower.hear(message, this.#ports.clock.nowMs())) this.#startGeneration(generation)
       return
     }
-    // A higher generation takes being told for a sign that this one has a leader.
+    // Without a leader this generation is not announced to a higher one, which would take the announcement as a sign of
+    // a leader.
     if (isHigher && this.heardLeader() === '') return
     const isLeaders = message.kind === 'MsgApp' || message.kind === 'MsgHeartbeat'
     if (isLeaders && this.#outranks(this.generation, generation)) this.tellOfGeneration(from)
   }
 
   /**
-   * Tells a member of this generation. Two generations that were started from one log may have no member in common:
-   * without this message both would keep their leaders for ever. Term 0 makes the message harmless to a member that is
-   * of this generation already.
+   * Announces this generation to the member `to`. Two generations that were started from one log may have no member in
+   * common: without this message both would keep their leaders for ever. Term 0 makes the message harmless to a member
+   * that is of this generation already.
    */
   tellOfGeneration(to: MemberId): void {
     const header = {
@@ -194,7 +198,10 @@ export class Group<State, Command> {
     if (!this.tasks.isStopped) this.#startGeneration(generation)
   }
 
-  /** `raft recover` while the peer runs: replaces this log by the first one of a new generation, which `successor` makes of it. */
+  /**
+   * Performs `raft recover` while the peer runs. `successor` turns the current log into the first log of a new
+   * generation, which replaces it.
+   */
   recover(successor: (owner: LogOwner, held: Recovered) => Opened): void {
     if (this.tasks.isStopped) return
     const found = successor(this.#log.owner, this.#log.records())
@@ -203,7 +210,7 @@ export class Group<State, Command> {
     this.load()
   }
 
-  /** Whether a log of that generation must not replace this one. */
+  /** Returns whether `generation` is another generation that must not replace this log. */
   declines(generation: number): boolean {
     return generation !== this.generation && !this.#outranks(generation, this.generation)
   }
@@ -232,14 +239,15 @@ export class Group<State, Command> {
     return this.#state.halted
   }
 
-  /** The agreed timing; undefined while the defaults apply. */
+  /** The group's replicated heartbeat and election timeouts, or undefined while the defaults apply. */
   get timing(): Timing | undefined {
     return this.#state.envelope.timing
   }
 
   /**
-   * Appends a request of a client session (node/cluster/raft/client-session.ts). A value is the state machine's answer.
-   * NOT_LEADER and NO_LEADER come at once when this peer does not lead, OUTCOME_UNKNOWN when the next leader decides.
+   * Appends a request of a client session (node/cluster/raft/client-session.ts), and passes the state machine's answer
+   * to `done`. Fails at once with NOT_LEADER or NO_LEADER if this peer does not lead, and with OUTCOME_UNKNOWN if the
+   * outcome depends on the next leader.
    */
   submit(asked: Asked, done: Done<Outcome<unknown>>): void {
     const off = this.role === 'leader' ? this.featureOff(asked) : undefined
@@ -255,7 +263,10 @@ export class Group<State, Command> {
     return this.lacks(levelOf(this.#machine.command, asked.command))
   }
 
-  /** Why the group cannot use a feature. Only its leader knows which members lack it. */
+  /**
+   * Returns FEATURE_OFF if the group's feature level is below `needed`. Only the leader can list the members that lack
+   * the level.
+   */
   lacks(needed: number): Failure | undefined {
     if (needed <= this.level) return undefined
     const lacks = lacking(this.status(), needed).map(peerOf)
@@ -274,7 +285,7 @@ export class Group<State, Command> {
     this.#log.feed({ kind: 'timing', ...timing })
   }
 
-  /** At the leader: the time between heartbeats while the group is idle (rest.ts); 0 while it is busy. */
+  /** Sets the leader's heartbeat interval for an idle group (rest.ts). 0 restores the normal interval. */
   rest(ticks: number): void {
     this.#log.feed({ kind: 'rest', ticks })
   }
@@ -283,18 +294,24 @@ export class Group<State, Command> {
     return this.#log.raft.restTicks
   }
 
-  /** Transfers leadership to a voter. Ok as soon as another member leads. */
+  /** Transfers leadership to a voter. It succeeds as soon as another member leads. */
   transfer(to: MemberId, done: Done<void>): void {
     if (this.tasks.isStopped) return done(failed(STOPPING))
     this.#log.feed({ kind: 'transfer', token: this.#requests.transfer(to, done), to })
   }
 
-  /** `peer` is gone for sure: if it leads, this member may vote for another one before its election timeout. */
+  /**
+   * Reports that `peer` is certainly gone. If it is the leader, this member may vote for another candidate before its
+   * election timeout.
+   */
   forget(peer: PeerId): void {
     if (this.role === 'follower' && this.leader === peer) this.#log.feed({ kind: 'forget-leader' })
   }
 
-  /** Answers when the state of this leader holds everything that was acknowledged before the call. */
+  /**
+   * Performs a linearizable read on the leader: calls `done` once the state includes everything acknowledged before the
+   * call.
+   */
   read(done: Done<void>): void {
     if (this.tasks.isStopped) return done(failed(STOPPING))
     this.#log.feed({ kind: 'read', token: this.#requests.read(done) })
@@ -338,14 +355,17 @@ export class Group<State, Command> {
     return this.#log.isMember(peer)
   }
 
-  /** The leader as other peers report it; ignored while this peer hears one itself. */
+  /** Sets the leader that other peers report. The hint is ignored while this peer hears a leader itself. */
   hint(leader: PeerId): void {
     if (this.heardLeader() !== '' || leader === this.leader || leader === peerOf(this.member)) return
     this.leader = leader
     this.#events.role(this.role, leader)
   }
 
-  /** Takes committed entries from another peer's log; known ones change nothing. @returns Why they cannot be read, if so. */
+  /**
+   * Adds committed entries from another peer's log. Entries that are already known change nothing.
+   * @returns The reason, if the entries cannot be read.
+   */
   learn(entries: readonly Entry[]): string | undefined {
     if (this.tasks.isStopped) return undefined
     const why = this.#state.refusalOf(entries)
@@ -354,14 +374,15 @@ export class Group<State, Command> {
   }
 
   /**
-   * Takes a snapshot from another peer; one of a newer generation replaces this log. @returns Why it cannot be read, if
-   * so.
+   * Installs a snapshot from another peer. A snapshot of a newer generation replaces this log.
+   * @returns The reason, if the snapshot cannot be read.
    */
   install(generation: number, snapshot: Snapshot): string | undefined {
     if (this.tasks.isStopped) return undefined
     const why = this.#state.refusalOfSnapshot(snapshot)
     if (why !== undefined) return why
-    // The source is not to blame. The present state stays, because this version can read it.
+    // A snapshot with an unknown feature level is not the sender's fault. The group halts and keeps its present state,
+    // which this version can read.
     if (this.#state.haltsAt(snapshot)) return undefined
     if (this.#outranks(generation, this.generation)) this.#startGeneration(generation)
     if (generation === this.#log.raft.config.generation) this.#log.feed({ kind: 'learn-snapshot', snapshot })
@@ -412,7 +433,7 @@ export class Group<State, Command> {
     this.#requests.applied(entry, applied)
   }
 
-  /** Once after each event, when entries were applied: by then the core shows the same state. */
+  /** Runs after each event, and reports once if entries were applied. By then the core shows the same state. */
   #settled(): void {
     this.#correctLeader()
     if (!this.#hasMoved) return
@@ -420,7 +441,10 @@ export class Group<State, Command> {
     this.#events.moved()
   }
 
-  /** A report of other peers (`hint`) counts only until this peer hears the leader again, which is no news to the core. */
+  /**
+   * Replaces a leader set by `hint` once this peer hears the real leader again. The core emits no event for that,
+   * because its own leader has not changed.
+   */
   #correctLeader(): void {
     const leader = peerOf(this.#log.raft.leader)
     if (leader === '' || leader === this.leader || this.heardLeader() !== leader) return

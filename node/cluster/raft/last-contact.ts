@@ -1,6 +1,6 @@
 /**
- * When this peer last heard from each member of a group, and what follows from it: how old its state may be, and which
- * voters are missing.
+ * Tracks when this peer last heard from each member of a group, and derives how old its state may be, and which voters
+ * are missing.
  *
  *   leader     as old as the oldest contact in its freshest majority, itself included
  *   follower   as old as the last contact with the leader
@@ -16,7 +16,7 @@ import { committedIndex, isQuorum } from '../../../protocols/raft/quorum.ts'
 import type { Configuration } from '../../../protocols/raft/types.ts'
 import type { Group } from './group.ts'
 
-/** Two missed heartbeats may be a slow link, the third is none. */
+/** A voter is silent after this many missed heartbeats. Two may be missed because of a slow link. */
 const HEARTBEATS_MISSED_MAX = 3
 
 type Observed = Pick<Group<unknown, never>, 'role' | 'leader' | 'timing' | 'restTicks'> & {
@@ -32,11 +32,11 @@ export class LastContact {
   readonly #isReachable: (peer: PeerId) => boolean
   readonly #startedMs: number
   readonly #contactMs = new Map<PeerId, number>()
-  /** The pause of the leader at that contact. Silence during it means nothing. */
+  /** For each peer, the leader's idle heartbeat interval at the last contact. Silence for that long is expected. */
   readonly #restMs = new Map<PeerId, number>()
   /** When the state was last known to be current. */
   #freshMs: number | undefined
-  /** This peer's last two elections. Without a leader it campaigns ever more rarely (timing.ts). */
+  /** The times of this peer's last two campaigns. Without a leader it campaigns ever more rarely (timing.ts). */
   #campaignMs: { readonly last: number; readonly before: number | undefined } | undefined
 
   /** `isReachable`: whether membership and the transport can reach a peer. */
@@ -49,7 +49,7 @@ export class LastContact {
   }
 
   /**
-   * A message of the group came. A leader that has lost its majority hears the remaining followers for one more
+   * Records a Raft message from a peer. A leader that has lost its majority hears the remaining followers for one more
    * election timeout, so a state may be older than `freshness` says by that much.
    */
   received(from: PeerId): void {
@@ -59,20 +59,20 @@ export class LastContact {
     if (this.#group.leader === from || this.#group.role === 'leader') this.#freshMs = nowMs
   }
 
-  /** This peer asks for pre-votes; called once for each voter, all of which answer. */
+  /** Records that this peer asks for pre-votes, which every reachable voter answers. It is called once for each voter. */
   campaigned(): void {
     const nowMs = this.#clock.nowMs()
     if (this.#campaignMs?.last !== nowMs) this.#campaignMs = { last: nowMs, before: this.#campaignMs?.last }
   }
 
-  /** Since the last message from a peer; undefined when none came since this peer started. */
+  /** Returns the time since the last message from a peer, or undefined if none has arrived since this peer started. */
   sinceMs(peer: PeerId): number | undefined {
     if (peer === this.#self) return 0
     const contactMs = this.#contactMs.get(peer)
     return contactMs === undefined ? undefined : this.#clock.nowMs() - contactMs
   }
 
-  /** At the leader: whether a voter has missed too many heartbeats. */
+  /** On the leader, returns whether a voter has missed too many heartbeats. */
   isSilent(peer: PeerId): boolean {
     return this.#silentMs(peer) > HEARTBEATS_MISSED_MAX * this.#heartbeatMs()
   }
@@ -90,22 +90,22 @@ export class LastContact {
       return { ageMs: this.#heartbeatMs() < ageMs ? ageMs : 0, stale: false }
     }
     const ageMs = nowMs - (this.#freshMs ?? this.#startedMs)
-    // A learner keeps its leader for ever, because it never campaigns.
+    // The age is checked even if a leader is known, because a learner never campaigns and so never forgets its leader.
     const lateMs = ageMs - this.#group.restTicks * TICK_MS
     const stale = leader === '' || lateMs > 2 * this.#electionMs()
     return { ageMs: stale || this.#heartbeatMs() < lateMs ? ageMs : 0, stale }
   }
 
   /**
-   * Voters that cannot be reached, when the others are no quorum; empty when they are one, as far as this peer can
-   * tell.
+   * Returns the unreachable voters if the remaining voters are no quorum, as far as this peer can tell. Otherwise
+   * returns an empty list.
    */
   missing(): PeerId[] {
     const { leader, role } = this.#group
     const { configuration } = this.#group.status()
     const voters = votersOf(configuration).map(peerOf)
     // A leader hears its voters at each heartbeat, a voter without a leader at each of its elections. All other members
-    // hear only the leader, and have to go by membership.
+    // hear only the leader, and have to rely on SWIM membership.
     const leads = role === 'leader'
     const timeoutMs = leads ? HEARTBEATS_MISSED_MAX * this.#heartbeatMs() : 1.5 * this.#electionMs()
     const hearsVoters = leads || (leader === '' && voters.includes(this.#self))
@@ -121,14 +121,15 @@ export class LastContact {
   }
 
   /**
-   * The newest election since there was a leader that all reachable voters must have answered by now; undefined before
-   * there was one. A voter that was not asked since then is silent for a good reason.
+   * Returns the time of the newest campaign since the loss of the leader whose answers are overdue, or undefined if
+   * there is none. A voter counts as silent only if it has not answered since then.
    */
   #answersDueMs(timeoutMs: number): number | undefined {
     const { last, before } = this.#campaignMs ?? {}
     const sinceLeader = (atMs: number | undefined): number | undefined =>
       atMs !== undefined && atMs > (this.#freshMs ?? -1) ? atMs : undefined
-    // The time between an election before the last leader and one after it is not how rarely this peer campaigns.
+    // A campaign from before the last leader is ignored, because it says nothing about the current interval between
+    // campaigns.
     const previous = sinceLeader(before)
     const waitMs = last === undefined || previous === undefined ? 0 : (last - previous) / 2
     const isDue = last !== undefined && this.#clock.nowMs() - last > Math.max(timeoutMs, waitMs)

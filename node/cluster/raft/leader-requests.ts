@@ -18,14 +18,17 @@ type Requested = Pick<Group<unknown, never>, 'name' | 'role' | 'leader' | 'statu
 type Ports = {
   readonly transport: Pick<Transport, 'self' | 'connected'>
   readonly patience: Pick<Transport, 'request'>
-  /** For people. */
+  /** Returns a peer's name for messages. */
   readonly nameOf: (peer: PeerId) => string
 }
 
-/** `hops`: how often the request was passed on before. */
+/** The timeout of a request, and in `hops` how often it has already been forwarded. */
 export type Route = { readonly timeoutMs: number; readonly hops: number }
 
-/** A value is the group's answer; a failure, that there is none. */
+/**
+ * Submits a request here if this peer leads, or else forwards it. The inner outcome is the group's answer. An outer
+ * failure means that no answer came.
+ */
 export function requestLeader(
   group: Requested,
   asked: Asked,
@@ -37,7 +40,8 @@ export function requestLeader(
   const to = nextHop(group, transport)
   if (to === '' || to === transport.self || hops >= HOPS_MAX)
     return done(failed({ code: 'NO_LEADER', group: group.name, afterMs: 0 }))
-  // A leader that runs an older version would take the newer fields for a damaged frame.
+  // The feature level is checked before sending, because a leader of an older release would take newer fields for a
+  // damaged frame.
   const off = group.featureOff(asked)
   if (off !== undefined) return done(failed(off))
   const command = envelopeCommand.encode({ ...asked, nowMs: 0 })
@@ -48,8 +52,9 @@ export function requestLeader(
 }
 
 /**
- * The leader if it is connected, else any connected voter: voters hear of the next one first. A voter then waits for the election. A dial
- * to a leader that has died would hold the request until long after its successor is known.
+ * Returns the leader if it is connected. Otherwise a non-voter picks a connected voter, because voters learn of the
+ * next leader first, and a voter waits for the election. Dialling a dead leader would delay the request until long
+ * after its successor is known.
  */
 function nextHop(group: Requested, { self, connected }: Ports['transport']): PeerId {
   const reachable = connected()
@@ -66,7 +71,10 @@ function answerFrom(peer: string, group: string, frame: Uint8Array): Outcome<Out
   return failed({ code: 'OUTCOME_UNKNOWN', group, why: 'its answer cannot be read' })
 }
 
-/** Without the peer's name, the operator would look for a full disk on the host where the command was typed. */
+/**
+ * Adds the peer's name to the path of a disk error. Otherwise the operator would look for a full disk on the host where
+ * the command was typed.
+ */
 function withPeerInPath(peer: string, outcome: Outcome<unknown>): Outcome<unknown> {
   if (outcome.ok || (outcome.failure.code !== 'DISK_FULL' && outcome.failure.code !== 'IO')) return outcome
   const { path } = outcome.failure

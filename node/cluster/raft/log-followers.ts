@@ -1,8 +1,8 @@
 /**
  * Follows the log of each group from which this peer hears no leader: asks other peers for committed entries, and
- * serves peers that follow this one. The cores in protocols/follow/ decide. Entries go into the group's own log, so a
- * peer that restarts while it is cut off has the newest known state, and a follower that becomes a member continues
- * with the log it has.
+ * serves peers that follow this one. The state machines in protocols/follow/ make the decisions. Entries go into the
+ * group's own log, so a peer that restarts while it is cut off has the newest known state, and a follower that becomes
+ * a member continues with the log it has.
  */
 import { type Clock, periodicPauseMs, type Timer } from '../../../protocols/clock.ts'
 import { type Failure, GodwitError } from '../../../protocols/errors.ts'
@@ -24,14 +24,20 @@ import { Tasks } from '../../base/tasks.ts'
 import { STOPPING } from './pending-requests.ts'
 import type { Group } from './group.ts'
 
-/** A halted group is neither followed nor served. */
+/**
+ * The parts of a group that following needs. A group that is halted by an unknown feature level is neither followed nor
+ * served.
+ */
 type Followable = Pick<
   Group<unknown, never>,
   'name' | 'halted' | 'held' | 'heardLeader' | 'isMember' | 'learn' | 'install' | 'declines' | 'hint'
 >
 
 export type Knowledge = {
-  /** Every peer that may have the group's log, and whether it is preferred: of this peer's site, or of the group's. */
+  /**
+   * Returns every peer that may have the group's log. `near` marks the preferred sources, which are in this peer's site
+   * or in the group's site.
+   */
   peers(group: string): (readonly [peer: PeerId, near: boolean])[]
   /** Whether a peer is at another site of a quiet mesh, and alive. */
   isQuiet(peer: PeerId): boolean
@@ -101,13 +107,16 @@ export class LogFollowers {
     this.#followers.get(group)?.update()
   }
 
-  /** From which peer this one gets a group's log, and how old its copy is: 0 while this peer hears the leader itself. */
+  /**
+   * Returns the peer from which this peer gets a group's log, and the age of the local copy. The age is 0 while this
+   * peer hears the leader itself.
+   */
   followed(group: string): Followed {
     return this.#followers.get(group)?.followed() ?? { source: '', ageMs: Infinity, isDismissed: false }
   }
 }
 
-/** One group. */
+/** Follows and serves the log of one group. */
 class LogFollower {
   readonly #group: Followable
   readonly #knowledge: Knowledge
@@ -120,7 +129,10 @@ class LogFollower {
   /** When a leader was last heard. */
   #leaderMs = -Infinity
   #isUpdating = false
-  /** When the candidates were last ranked, and whether connections have changed since. */
+  /**
+   * The time at which the candidate sources were last ranked. `#isOutdated` says whether connections have changed
+   * since.
+   */
   #rankedMs = -Infinity
   #isOutdated = true
   #isDismissed = false
@@ -150,14 +162,17 @@ class LogFollower {
     this.#schedule()
   }
 
-  /** A peer has connected or disconnected: the candidates are ranked again soon. */
+  /** Notes that a peer has connected or disconnected, so that the candidate sources are ranked again soon. */
   outdated(): void {
     this.#isOutdated = true
   }
 
-  /** Called whenever anything may have changed; cheap when nothing has. */
+  /**
+   * Starts or stops following, and answers waiting followers. It is called whenever anything may have changed, and is
+   * cheap if nothing has.
+   */
   update(): void {
-    // An effect may move the group, which calls this method again in the middle.
+    // Guards against reentry: an effect may apply entries, which calls this method again.
     if (this.#tasks.isStopped || this.#isUpdating) return
     this.#isUpdating = true
     const nowMs = this.#ports.clock.nowMs()
@@ -274,23 +289,25 @@ class LogFollower {
     }
   }
 
-  /** One timer for the next due event of both cores. */
+  /** Sets one timer for the next due event of the follower and of the source. */
   #schedule(): void {
     this.#timer?.cancel()
     const { clock } = this.#ports
     const beatMs = periodicPauseMs(clock, FOLLOW_BEAT_MS)
     const dueMs = Math.min(source.dueMs(this.#source), follower.dueMs(this.#follower))
-    // At least 1: a wait below 1 ms is rounded down, and would end before the event is due, again and again.
+    // The wait is at least 1 ms. A shorter wait is rounded down, so the timer would fire repeatedly before the event is
+    // due.
     const waitMs = Math.max(1, Math.min(beatMs, dueMs - clock.nowMs()))
     this.#timer = this.#tasks.after(waitMs, () => this.update())
   }
 }
 
-/** The bound of the wire field. */
+/** The largest age that the message field can hold. */
 const AGE_MS_MAX = 365 * 86_400_000
 /**
- * Ranking looks at every known peer, and `update` runs with every entry. So candidates are ranked again soon after
- * connections have changed, and otherwise rarely, because members and positions change slowly.
+ * The bounds of the interval for ranking log sources. Ranking looks at every known peer, and `update` runs with every
+ * entry. So candidates are ranked again soon after connections have changed, and otherwise rarely, because members and
+ * positions change slowly.
  */
 const RANK_MS_MIN = 250
 const RANK_MS_MAX = 2_000

@@ -16,14 +16,14 @@ type Hooks = {
   failed(failure: Failure): void
   /** Called at the first failed attempt, and at the first success after it. */
   writabilityChanged(unwritable: Failure | undefined): void
-  /** The oldest write has taken STUCK_WRITE_MS; called again every STUCK_LOOK_MS until it ends. */
+  /** Called when the oldest write has taken STUCK_WRITE_MS, and then every STUCK_LOOK_MS until that write ends. */
   stuck(): void
 }
 
 export class LogWriter {
   readonly #store: Store
   readonly #hooks: Hooks
-  /** The first records of a new log, until they are on disk: they go with its first write. */
+  /** The initial records of a new log that are not on disk yet. They are included in the log's first write. */
   #first: readonly Op[]
   /** Held messages by the token of their write; a token is removed when its write is durable. */
   readonly #held = new Map<number, Message[]>()
@@ -45,7 +45,7 @@ export class LogWriter {
     const first = this.#first
     if (first.length === 0) return
     this.#store.write(first, true, ({ ok }) => {
-      // After a failure they go with the log's first write.
+      // After a failure the initial records stay, and are included in the log's first write.
       if (ok && this.#first === first) this.#first = []
     })
   }
@@ -90,7 +90,7 @@ export class LogWriter {
     if (hasChanged) this.#hooks.writabilityChanged(unwritable)
   }
 
-  /** One timer for all writes: a busy log would set one for each. */
+  /** Detects stuck writes with a single timer, so that a busy log does not set a timer for each write. */
   #watchWrites(): void {
     this.#tasks.soon('stuck writes', STUCK_LOOK_MS, () => {
       const [oldest] = this.#held.keys()

@@ -1,6 +1,7 @@
 /**
- * A Raft group as this peer manages it: the group, and beside it everything that is kept for each group alike. The
- * mesh's group, the own site's and the copies of other sites' groups are all of this class, so each of them can lead.
+ * A Raft group with what every group needs around it: a client session, adaptive timeouts, and the feature level. The
+ * mesh's group, this site's group and the copies of other sites' groups are all of this class, so each of them can
+ * lead.
  *
  *   a message arrives   its round trip is measured, the group steps, and the time of the last contact is kept
  *   update()            the leader adapts the timing to its links, and raises the feature level when all members know more
@@ -40,7 +41,7 @@ export type ManagedPorts = {
 /** A group of any kind, for code that manages several. */
 export type AnyGroup = ManagedGroup<Recovering, unknown>
 
-/** What a group needs from the rest of its peer, and tells it. */
+/** The queries and callbacks that connect a group to the rest of its peer. */
 export type Dependencies = {
   /** Whether membership and the transport can reach a peer. */
   readonly isReachable: (peer: PeerId) => boolean
@@ -49,25 +50,31 @@ export type Dependencies = {
   maySend(group: string): boolean
   /** How old the state is, as reported by the peer from which the log is followed. */
   followedMs(group: string): number
-  /** At the leader: the newest feature level that all reachable followers know that are not members. */
+  /**
+   * On the leader, returns the newest feature level known to all reachable peers that follow the log without being
+   * members.
+   */
   knownOutside(group: string): number
-  /** At the leader: whether heartbeats may slow down while the group is idle. */
+  /** On the leader, returns whether heartbeats may slow down while the group is idle. */
   mayRest?(group: string): boolean
-  /** Of the heartbeats of all groups of this peer. */
+  /** The cache of heartbeat headers, shared by all groups of this peer. */
   readonly headers: Headers
-  /** Waits for a leader that is slow, but answers. */
+  /** Sends requests with a timeout that is extended while a slow leader shows signs of life. */
   readonly patience: Pick<Transport, 'request'>
-  /** Undefined for the mesh's group. */
+  /** Returns the failover facts that affect a site group's timing, or undefined for the mesh's group. */
   failover?(group: string): Failover | undefined
-  /** Entries were applied, or the role or the leader has changed. */
+  /** Called when entries were applied, or when the role or the leader has changed. */
   moved(group: string): void
-  /** The group has another leader, or none, or this peer another role in it. */
+  /** Called when the group's leader changes or is lost, or when this peer's role changes. */
   leaderChanged(group: string): void
-  /** The group's log was quarantined while this peer ran. */
+  /** Called when the group's log is quarantined while this peer runs. */
   quarantined(group: string): void
 }
 
-/** How soon a new voter, or one that has connected again, is ready for an election. */
+/**
+ * How often streams to the other voters are opened in advance, so that a new or reconnected voter is ready for an
+ * election.
+ */
 const PREPARE_MS = 2_000
 /**
  * A witness in another site leaves an election to the hosts for this long, because it would only hand over to one of them. Then it
@@ -84,10 +91,10 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
   #preparedMs = -Infinity
-  /** When a leader's message last came. */
+  /** The time of the last heartbeat from a leader. */
   #ledMs = -Infinity
 
-  /** `changed`: the state did, by this command, or by a snapshot. */
+  /** `changed` is called with the command that has changed the state, or with undefined after a snapshot. */
   constructor(
     terms: GroupTerms<State>,
     machine: Machine<State, Command>,
@@ -106,7 +113,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
         restored: () => changed(undefined),
         moved: () => deps.moved(group),
         role: () => this.#leaderChanged(),
-        // Deferred, because the group is in the middle of a step and must not be asked for another one.
+        // The report is deferred, because the group is in the middle of a step and must not be reentered.
         quarantined: () =>
           this.tasks.after(0, () => {
             this.#reportDamage()
@@ -145,12 +152,15 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#session.propose(command, done)
   }
 
-  /** A command follows soon, and shall not wait for a session. */
+  /** Opens the client session in advance, for a command that will follow soon. */
   prepare(): void {
     this.#session.prepare()
   }
 
-  /** Another peer's, or this peer's own: to the leader, if one is known. */
+  /**
+   * Sends a request to the group's leader, if one is known. The request is this peer's own, or forwarded by another
+   * peer.
+   */
   request(asked: Asked, route: Route, done: Done<Outcome<unknown>>): void {
     const { nameOf, patience } = this.#deps
     this.#rest.wake()
@@ -164,7 +174,10 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.contact.received(peerOf(message.from))
   }
 
-  /** A member that has connected knows nothing of the leader's pause. */
+  /**
+   * An idle leader sends few heartbeats. A member that has just connected does not know that, so the leader returns to
+   * the normal rate.
+   */
   connected(peer: PeerId): void {
     if (this.isMember(peer)) this.#rest.wake()
   }
@@ -174,7 +187,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#timing.disconnected(peer)
   }
 
-  /** Called a few times a second. */
+  /** Updates the timing, the idle state and the feature level. It is called a few times a second. */
   update(): void {
     this.#timing.update()
     this.#rest.update(this.role === 'leader' && this.#deps.mayRest?.(this.name) === true)
@@ -182,7 +195,10 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#prepareElection()
   }
 
-  /** Followers send each other nothing until their leader dies. Opening streams then would take longer than the election. */
+  /**
+   * Opens streams to the other voters in advance. Followers send each other nothing until their leader dies. Opening
+   * streams then would take longer than the election.
+   */
   #prepareElection(): void {
     const { clock, transport } = this.#ports
     if (clock.nowMs() < this.#preparedMs + PREPARE_MS) return
@@ -193,8 +209,8 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
 
   /**
    * Members of an older generation may have a leader of their own, and no member in common with this generation:
-   * neither would ever hear of the other. So the leader of a recovered group tells each connected peer that has not
-   * presented its grants.
+   * neither would ever hear of the other. So the leader of a recovered group announces its generation to each connected
+   * peer that has not presented its grants.
    */
   announceGeneration(): void {
     if (this.role !== 'leader') return
@@ -204,13 +220,17 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   /**
-   * How old this peer's state of the group may be, as its members or the peer from which the log is followed report.
+   * Returns how old this peer's state of the group may be, according to its contact with members or to the peer from
+   * which it follows the log.
    */
   freshness(): Freshness {
     return this.#freshness(() => this.contact.missing().length > 0)
   }
 
-  /** Like `freshness().stale`, but does not ask which voters are reachable. Liveness answers that question, and would call itself. */
+  /**
+   * Like `freshness().stale`, but without asking which voters are reachable. Liveness answers that question and uses
+   * this getter, so asking would recurse.
+   */
   get isAdrift(): boolean {
     return this.#freshness(() => false).stale
   }
@@ -220,7 +240,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     if (this.heardLeader() !== '') return heard
     const ageMs = this.#deps.followedMs(this.name)
     if (ageMs >= heard.ageMs) return heard
-    // What a candidate knows is newer than what other peers report: there may be no leader any more.
+    // A candidate's state is stale whatever other peers report, because the leader that they saw may be gone.
     const isCandidate = this.role === 'candidate' || this.role === 'pre-candidate'
     return { ageMs, stale: isCandidate || ageMs > FOLLOW_ADRIFT_MS || lacksQuorum() }
   }
@@ -248,14 +268,17 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   #leaderChanged(): void {
     this.#timing.update()
     this.#deps.moved(this.name)
-    // Deferred for the same reason as above.
+    // This is deferred, because the group is in the middle of a step and must not be reentered.
     this.tasks.after(0, () => {
       if (this.leader !== '') this.#session.leaderChanged()
       this.#deps.leaderChanged(this.name)
     })
   }
 
-  /** A session takes commands of one peer only, so this peer signs them until the group knows whose the session is. */
+  /**
+   * Adds this peer's id to a request until the group has recorded the session's owner. A session accepts commands from
+   * only one peer.
+   */
   #signed(asked: Asked): Asked {
     const isKnown = asked.kind === 'do' && this.ownerOf(asked.session) !== undefined
     return isKnown || asked.kind === 'timing' || asked.kind === 'feature'

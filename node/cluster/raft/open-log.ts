@@ -1,12 +1,12 @@
 /**
  * Opens the log of a group at start: as found, new, rebuilt, or quarantined with an empty log and a new member id in
- * its place. The result counts at once. Its first records go into the same batch as the log's first write, so they are
- * durable before any message that depends on them.
+ * its place. The result can be used at once. Its first records go into the same batch as the log's first write, so they
+ * are durable before any message that depends on them.
  *
  * A damaged log of several voters is quarantined: the other voters have its entries, and no quorum counts the new
  * member's vote. A damaged log of a sole voter is rebuilt from its backup (storage/raft-salvage.ts):
  *
- *   no entry is missing   the same member continues, with the entries behind the backup
+ *   no entry is missing   the same member continues, with the entries after the backup
  *   entries are missing   `mend` completes the state from this host's grants, if that is safe, and the group starts a new
  *                         generation, so that no session or index of the old one counts again
  *   otherwise             it is quarantined as well, and an operator decides: `godwit raft recover`
@@ -41,7 +41,10 @@ import {
 } from '../../../storage/raft-salvage.ts'
 import type { Op, Store } from '../../../storage/store.ts'
 
-/** `generation` is the new one. */
+/**
+ * Repairs a state that has lost entries, or returns undefined if that is unsafe. `generation` is the new generation
+ * that starts from the result.
+ */
 export type Mend<State> = (state: State, generation: number, level: number) => State | undefined
 
 export type OpenTerms<State> = {
@@ -50,8 +53,8 @@ export type OpenTerms<State> = {
   readonly wallMs: number
   readonly dice: Dice
   /**
-   * Completes the state of a sole voter that lost its newest entries, from this host's own records. Undefined when
-   * other peers may have acted on the lost entries.
+   * Completes the state of a sole voter that lost its newest entries, from this host's own records. Returns undefined
+   * if other peers may have acted on the lost entries.
    */
   readonly mend: Mend<State>
 }
@@ -61,11 +64,11 @@ export type Opened = {
   readonly recovered: Recovered
   readonly first: readonly Op[]
   readonly how: 'found' | 'new' | 'rebuilt' | 'quarantined'
-  /** Why it was damaged, for people. */
+  /** A description of the log's damage for the operator, or empty. */
   readonly why: string
 }
 
-/** For the journal, the log and `status`. */
+/** Describes a group that is halted by an unknown feature level, for the journal, the log and `status`. */
 export const describeHalt = (group: string, level: number): string =>
   `group ${group} is at feature level ${level}, this godwit knows levels up to ${FEATURE_LEVEL}: it applies nothing more of it, ` +
   'and goes on there once a newer godwit is installed'
@@ -123,7 +126,7 @@ function damaged<State, Command>(
   return begun(terms, generation, aside, { how: 'quarantined', why: `${why}; ${then}` })
 }
 
-/** What an operator can do when the only log of a group and its backup are lost. */
+/** Returns the command that an operator can run if a group's only log and its backup are lost. */
 const without = (group: string): string =>
   group === 'mesh'
     ? 'godwit raft snapshot restore FILE'
@@ -144,8 +147,8 @@ export function recoveredState<State, Command>(
 }
 
 /**
- * Entries behind the snapshot that are known to be committed, and the configuration after them. `proposed`: the later
- * entries, which may have been committed or overwritten.
+ * Returns the entries after the snapshot that are known to be committed, and the configuration after them. `proposed`
+ * are the later entries, which may have been committed or overwritten.
  */
 export function committedIn(
   owner: LogOwner | undefined,
@@ -155,7 +158,7 @@ export function committedIn(
   const committed: Entry[] = []
   const behind = entries.filter(({ index }) => index > snapshot.index)
   for (const entry of behind) {
-    // Nobody else can overwrite an entry of the sole voter.
+    // A sole voter's entries all count as committed, because no other member can overwrite them.
     if (entry.index > hardState.commit && !isSoleVoter(configuration, owner?.member ?? '')) break
     committed.push(entry)
     if (entry.kind !== 'configuration') continue
@@ -176,7 +179,10 @@ export function replayed<State, Command>(
   return envelope
 }
 
-/** Applies an entry. @throws GodwitError FEATURE_UNKNOWN: only a newer version can read it. */
+/**
+ * Applies an entry.
+ * @throws GodwitError FEATURE_UNKNOWN if only a newer version can read the entry.
+ */
 export function replay<State, Command>(
   envelope: Envelope<State>,
   machine: Machine<State, Command>,
@@ -204,7 +210,10 @@ function mend<State, Command>(
   return { owner: next, recovered: firstLogOf(next, term + 1, machine, { ...envelope, state }) }
 }
 
-/** The log with which a new generation starts: a snapshot with one voter. It has no sessions: clients open new ones. */
+/**
+ * Builds the first log of a new generation, which is a snapshot with one voter. It has no sessions, so clients open new
+ * ones.
+ */
 export function firstLogOf<State, Command>(
   { generation, member }: LogOwner,
   term: number,
@@ -218,8 +227,8 @@ export function firstLogOf<State, Command>(
 }
 
 /**
- * The group has started `generation` without this log, whose records are `held`: quarantines it, unless it is empty,
- * and starts an empty log with a new member.
+ * Replaces the log `held` after the group has started `generation` without it. The log is quarantined unless it is
+ * empty, and an empty log with a new member id takes its place.
  */
 export function supersede(
   terms: Pick<OpenTerms<never>, 'group' | 'peer' | 'dice' | 'wallMs'>,
@@ -228,7 +237,7 @@ export function supersede(
   generation: number,
 ): Opened {
   const { group, wallMs: atMs } = terms
-  // An earlier quarantined log must not be replaced by an empty one.
+  // An empty log is not quarantined, because it would overwrite an earlier quarantined log.
   const isEmpty = held.snapshot.index === 0 && held.entries.length === 0
   if (isEmpty) return begun(terms, generation, clearOps(group), { how: 'new', why: '' })
   const why = `the group began generation ${printGeneration(generation)} without it`
@@ -247,7 +256,10 @@ function begun(
   return { owner, recovered, first: [...before, ...initialOps(group, owner, recovered)], ...said }
 }
 
-/** Undefined when `read` finds damaged records: these must not prevent the recovery that replaces them. */
+/**
+ * Calls `read`, and returns undefined if it finds damaged records. Damage must not prevent the recovery that replaces
+ * those records.
+ */
 export function ifUndamaged<T>(read: () => T): T | undefined {
   try {
     return read()

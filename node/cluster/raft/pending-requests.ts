@@ -11,7 +11,10 @@ import { type MemberId, peerOf } from '../../../protocols/raft/member.ts'
 import type { Entry, RaftEffect } from '../../../protocols/raft/types.ts'
 import type { Tasks } from '../../base/tasks.ts'
 
-/** The core gives up a transfer after an election timeout; the new leader's first message may take a little longer. */
+/**
+ * The timeout of a leadership transfer. The core gives up after an election timeout, and the new leader's first message
+ * may take a little longer.
+ */
 const TRANSFER_MS = ELECTION_TICKS * TICK_MS + 500
 
 export const STOPPING: Failure = { code: 'STOPPING', peer: 'this peer' }
@@ -34,7 +37,7 @@ export class PendingRequests {
     this.#tasks = tasks
   }
 
-  /** @returns The token for the core. */
+  /** Registers a proposal, and returns the token by which the Raft core refers to it. */
   proposal(done: Answer): number {
     this.#asked.set(this.#nextToken, done)
     return this.#nextToken++
@@ -73,12 +76,12 @@ export class PendingRequests {
     done?.(failed(refusal(this.#group, effect)))
   }
 
-  /** Another member leads. That ends every transfer, also one to another member. */
+  /** Completes all leadership transfers because another member leads, even if that member was not their target. */
   leaderChanged(): void {
     for (const done of takeAll(this.#transfers)) done(ok(undefined))
   }
 
-  /** `applied` is undefined for an entry that no state machine sees. */
+  /** Answers the proposal that waits for this entry. `applied` is undefined for an entry that no state machine sees. */
   applied({ index, term, data }: Entry, applied: Answered<unknown> | undefined): void {
     const pending = take(this.#pending, index)
     if (pending === undefined) return
@@ -89,12 +92,18 @@ export class PendingRequests {
     pending.done(failed(unanswered(this.#group, data, applied.kind)))
   }
 
-  /** This peer no longer leads: its entries may be overwritten, or committed by the next leader. */
+  /**
+   * Fails all appended proposals with OUTCOME_UNKNOWN after this peer has lost leadership. The next leader may
+   * overwrite or commit them.
+   */
   abandonProposals(): void {
     for (const { done } of takeAll(this.#pending)) done(failed(lost(this.#group)))
   }
 
-  /** A write has failed. Proposals that are in the log stay there, and are written again. */
+  /**
+   * Fails all requests after a failed write. Proposals that are already in the log stay there and are written again, so
+   * they may still commit.
+   */
   unwritable(failure: Failure): void {
     const isOfDisk = failure.code === 'DISK_FULL' || failure.code === 'IO'
     this.#refuseAll(
@@ -112,7 +121,7 @@ export class PendingRequests {
     this.#refuseAll(STOPPING, unknown(this.#group, 'this peer stops'))
   }
 
-  /** `failure` for requests that are in no log, `open` for proposals that may be in one. */
+  /** Fails every request: with `failure` if it is in no log, and with `open` if it may be in a log. */
   #refuseAll(failure: Failure, open: Failure): void {
     const refused = [...takeAll(this.#asked), ...takeAll(this.#reads), ...takeAll(this.#transfers)]
     const pending = takeAll(this.#pending)
@@ -127,7 +136,10 @@ function take<T>(from: Map<number, T>, key: number): T | undefined {
   return value
 }
 
-/** Emptied first: a client may ask again as soon as it is answered. */
+/**
+ * Empties the map and returns its values. This happens before clients are answered, because an answered client may ask
+ * again at once.
+ */
 function takeAll<T>(from: Map<number, T>): T[] {
   const all = [...from.values()]
   from.clear()
@@ -145,7 +157,7 @@ function unanswered(group: string, data: Uint8Array, kind: 'expired' | 'forgotte
 
 function refusal(group: string, { why, leader: member }: EffectOf<'refused'>): Failure {
   const leader = peerOf(member)
-  // Another member is about to lead. Until it does, the client finds a group without a leader.
+  // During a leadership transfer the client gets NO_LEADER, because the new leader is not elected yet.
   if (why === 'transferring') return { code: 'NO_LEADER', group, afterMs: 0 }
   if (why === 'not-leader') {
     return leader === '' ? { code: 'NO_LEADER', group, afterMs: 0 } : { code: 'NOT_LEADER', group, leader }

@@ -1,6 +1,7 @@
 /**
- * When the leader of a group that spans sites slows its heartbeats down. Each heartbeat names the pause, and followers add it to their
- * election timeouts (protocols/raft/ticks.ts), so a leader that dies while it rests is replaced that much later.
+ * Decides when the leader of an idle group that spans sites slows its heartbeats down, which is called resting. Each
+ * heartbeat carries the interval, and followers add it to their election timeouts (protocols/raft/ticks.ts), so a
+ * leader that dies while it rests is replaced that much later.
  *
  *   busy ──REST_AFTER_MS without a command, a new member or a member that connects──▶ resting ──any of them──▶ busy
  */
@@ -29,7 +30,7 @@ export class GroupRest {
     if (this.#group.role === 'leader' && this.#group.restTicks > 0) this.#group.rest(0)
   }
 
-  /** Called a few times a second. */
+  /** Slows the heartbeats down once the group has been idle for long enough. It is called a few times a second. */
   update(mayRest: boolean): void {
     if (!mayRest) return this.wake()
     const { configuration } = this.#group.status()

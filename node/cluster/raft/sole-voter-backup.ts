@@ -1,6 +1,6 @@
 /**
- * When the state of a group with a single voter is backed up, and when the backup is deleted. storage/raft-salvage.ts
- * says why.
+ * Decides when the state of a group with a single voter is backed up, and when the backup is deleted.
+ * storage/raft-salvage.ts explains why the backup is needed.
  */
 import type { Timer } from '../../../protocols/clock.ts'
 import { COPY_MS } from '../../../protocols/limits.ts'
@@ -18,7 +18,7 @@ type Ports = {
   readonly tasks: Tasks
   /** The applied index, and the configuration in force there. */
   at(): { readonly index: number; readonly configuration: Configuration }
-  /** Undefined when the state is too large for a snapshot. */
+  /** Returns a snapshot of the state, or undefined if the state is too large. */
   capture(): Snapshot | undefined
 }
 
@@ -26,11 +26,11 @@ export class SoleVoterBackup {
   readonly #group: string
   readonly #owner: LogOwner
   readonly #ports: Ports
-  /** The newest configuration change in the log. Until it is applied, the group may have other voters. */
+  /** The index of the newest configuration change in the log. Until it is applied, the group may have other voters. */
   #changeIndex: number
   /** Index of the newest backup since this peer started. */
   #backedUpIndex = -1
-  /** From the first entry that the backup lacks to the next backup. */
+  /** The delay between the first entry that the backup lacks and the next backup. */
   #waitMs = COPY_MS
   #timer: Timer | undefined
 
@@ -41,7 +41,7 @@ export class SoleVoterBackup {
     this.#changeIndex = entries.findLast(({ kind }) => kind === 'configuration')?.index ?? snapshot.index
   }
 
-  /** Called when entries were applied. */
+  /** Schedules a backup if one is due. It is called after entries were applied. */
   schedule(): void {
     if (this.#timer !== undefined || !this.#isDue()) return
     this.#timer = this.#ports.tasks.after(this.#waitMs, () => {
@@ -55,17 +55,21 @@ export class SoleVoterBackup {
     if (snapshot === undefined) return
     this.#backedUpIndex = snapshot.index
     this.#waitMs = COPY_MS * Math.max(1, Math.ceil(snapshot.data.length / MIB))
-    // Not synced: the next synced write carries it, and an older backup does no harm.
+    // The backup is not synced. The next synced write flushes it, and an older backup does no harm.
     this.#ports.store.write([copyOp(this.#group, this.#owner, snapshot)], false, () => {})
   }
 
-  /** Operations that go into the same batch as a write of the log. */
+  /**
+   * Returns the operations that delete the backup, if this write of the log invalidates it. They must go into the same
+   * batch as the write.
+   */
   dropped(effect: RaftEffect & { kind: 'store' }): Op[] {
     if (!invalidatesCopy(effect)) return []
     const changes = effect.entries.filter(({ kind }) => kind === 'configuration')
     this.#changeIndex = Math.max(effect.snapshot?.index ?? 0, ...changes.map(({ index }) => index))
     this.#backedUpIndex = -1
-    // At once, because a damaged log without a backup is treated as that of one of several voters.
+    // The next backup is written without delay, because a damaged log without a backup is treated as if the group had
+    // several voters.
     this.#waitMs = 0
     this.#timer?.cancel()
     this.#timer = undefined

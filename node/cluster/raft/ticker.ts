@@ -1,10 +1,10 @@
 /**
  * Advances the clock of a Raft core with one timer. The timer sleeps until a tick can change anything (`dueInTicks`):
- * for ever in a sole voter, or a member without a vote. Skipped ticks are counted before the core gets its next event.
+ * indefinitely in a sole voter or a non-voting member. Skipped ticks are counted before the core gets its next event.
  *
- * A process that was suspended finds its timer late, and the messages that arrived meanwhile behind it. Those messages
- * come first: otherwise it would start an election although the leader's heartbeat is already there. It defers the
- * timer for LATE_MS at most, so that a process which is never idle still sends its heartbeats.
+ * A process that was suspended gets its late timer before the messages that arrived meanwhile. Those messages must be
+ * processed first, or the peer would start an election although the leader's heartbeat is already there. The ticker
+ * defers the timer for LATE_MS at most, so that a process which is never idle still sends its heartbeats.
  */
 import type { Clock, Timer } from '../../../protocols/clock.ts'
 import { HEARTBEAT_TICKS, TICK_MS } from '../../../protocols/limits.ts'
@@ -14,7 +14,7 @@ import { Tasks } from '../../base/tasks.ts'
 const LATE_MS = (HEARTBEAT_TICKS * TICK_MS) / 2
 
 export type Ticked = {
-  /** Ticks until the next one that can change anything: at least 1, or Infinity. */
+  /** Returns the number of ticks until a tick can change anything: at least 1, or Infinity. */
   due(): number
   tick(count: number): void
 }
@@ -26,9 +26,9 @@ export class Ticker {
   #countedMs: number
   #timer: Timer | undefined
   #wakesMs = Infinity
-  /** Since when a due tick is deferred. */
+  /** The time since which a due tick has been deferred, if one is deferred. */
   #deferredMs: number | undefined
-  /** From `start` on. */
+  /** The owner of the timers. It is undefined until `start`. */
   #tasks: Tasks | undefined
 
   constructor(clock: Clock, core: Ticked) {
@@ -47,20 +47,23 @@ export class Ticker {
     this.#tasks?.stop()
   }
 
-  /** Called before each event: counts the skipped ticks, but leaves the due one to the timer. */
+  /** Delivers the skipped ticks before an event, but leaves the due tick to the timer. */
   catchUp(): void {
     const passed = this.#passed()
     if (passed === 0) return
     const skipped = Math.min(passed, this.#core.due() - 1)
     const nowMs = this.#clock.nowMs()
     this.#deferredMs = skipped < passed ? (this.#deferredMs ?? nowMs) : undefined
-    // The due tick is deferred by one more, so that the event comes first.
+    // The due tick is deferred by one more tick, so that the event is processed first.
     const isDeferred = this.#deferredMs !== undefined && nowMs - this.#deferredMs < LATE_MS
     this.#countedMs = isDeferred ? nowMs : this.#countedMs + skipped * TICK_MS
     if (skipped > 0) this.#core.tick(skipped)
   }
 
-  /** Called after each event. A timer that is too early stays: it finds nothing to do. */
+  /**
+   * Sets the timer for the next due tick, after each event. An earlier timer is kept, because firing early does no
+   * harm.
+   */
   sleep(): void {
     if (this.#tasks === undefined) return
     const wakesMs = this.#countedMs + this.#core.due() * TICK_MS
@@ -70,13 +73,13 @@ export class Ticker {
   #wakeAt(wakesMs: number, mayDefer = true): void {
     this.#timer?.cancel()
     this.#wakesMs = wakesMs
-    // Rounded up: a timer that fires a fraction of a millisecond early would only be set again.
+    // The delay is rounded up, because a timer that fires a fraction of a millisecond early would only be set again.
     const delayMs = Math.max(0, Math.ceil(wakesMs - this.#clock.nowMs()))
     this.#timer = this.#tasks?.after(delayMs, () => this.#wake(wakesMs, mayDefer))
   }
 
   #wake(wantedMs: number, mayDefer: boolean): void {
-    // Only once: on a slow host every timer is late.
+    // A late timer yields to waiting messages only once, because on a slow host every timer is late.
     if (mayDefer && this.#clock.nowMs() - wantedMs >= LATE_MS) return this.#wakeAt(this.#clock.nowMs(), false)
     this.#timer = undefined
     this.#wakesMs = Infinity
@@ -90,8 +93,8 @@ export class Ticker {
   }
 
   /**
-   * Whole ticks since the core last counted. When the quotient is rounded down by its last bit, the tick for which
-   * `sleep` has just waited would be missing, and the timer would be set again for the same moment.
+   * Returns the whole ticks since the core last counted. It corrects floating-point rounding, which could lose the tick
+   * that `sleep` has just waited for, so that the timer would be set for the same moment again.
    */
   #passed(): number {
     const nowMs = this.#clock.nowMs()

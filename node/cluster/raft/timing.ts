@@ -1,8 +1,8 @@
 /**
- * The timing of one group on this peer. The leader measures the round trip of each heartbeat, and proposes another
- * timing when its links need it.
+ * Adapts the heartbeat interval and election timeout of one group on this peer. The leader measures the round trip of
+ * each heartbeat, and proposes another timing when its links need it.
  *
- * That takes a leader, and a timeout that is shorter than the round trips leaves the group without one: votes arrive
+ * That needs a leader, but a timeout that is shorter than the round trips leaves the group without one: votes arrive
  * too late, or the winner steps down because a majority has not answered it in time. So a member lengthens its own
  * election timeout while it has no leader. A leader that steps down again soon does not end that wait.
  *
@@ -41,21 +41,24 @@ const RELAXED_MS = 30_000
  * longer election timeout, so that the next such delay causes no election.
  */
 const STALL_MS = 5_000
-/** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
+/** The most unanswered heartbeats tracked for one member. Beyond that, the oldest counts as lost. */
 const UNANSWERED_MAX = 64
 /**
- * A longer round trip to a witness in another site counts as this. Its late answers start no election while the hosts hear each other,
- * and must not lengthen the election that a guest waits for when its standby dies.
+ * Round trips to a witness in another site are capped at this value. The witness's late answers start no election while
+ * the hosts hear each other, and must not lengthen the election that a guest waits for when its standby dies.
  */
 const WITNESS_RTT_MS_MAX = 400
-/** What round trips of 300 ms need. Measuring the way down from the default takes minutes, and a guest would wait for its elections. */
+/**
+ * The initial timing of a site with synchronous copies, which suits round trips of 300 ms. Adapting from the default
+ * would take minutes, during which guests would wait for slow elections.
+ */
 const FAILOVER_TIMING: Timing = { heartbeatTicks: 24, electionTicks: 80, staggerTicks: 32 }
 
-/** What failover asks of a site's group. */
+/** The facts about failover that affect the timing of a site's group. */
 export type Failover = {
   /** The voter that belongs to another site. */
   readonly remoteWitness: PeerId | undefined
-  /** Whether a VM has a synchronous copy. */
+  /** Returns whether any VM of the site has a synchronous copy. */
   hasPairs(): boolean
 }
 
@@ -65,7 +68,7 @@ export class GroupTiming {
   readonly #failover: () => Failover | undefined
   /** When each unanswered heartbeat was sent, by its number. */
   readonly #sentMs = new Map<MemberId, Map<number, number>>()
-  /** Only while this peer leads. */
+  /** The round-trip measurements, which exist only while this peer leads. */
   #measuring: Measuring | undefined
   #hasLeader = false
   /** When `#hasLeader` last changed. */
@@ -74,7 +77,10 @@ export class GroupTiming {
   #leaderLostMs: number
   /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
   #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
-  /** The last leader while it stays connected and does not hand over, and when it ceased to lead. */
+  /**
+   * The last leader and when it stopped leading, to detect needless elections. It is cleared if that leader disconnects
+   * or hands over.
+   */
   #led: { readonly peer: PeerId; readonly term: number; endedMs?: number } | undefined
   #least: Least | undefined
   /** The timing that the core uses. */
@@ -106,7 +112,7 @@ export class GroupTiming {
     const beats = this.#sentMs.get(from)
     const sentMs = beats?.get(beat)
     if (beats === undefined || sentMs === undefined) return
-    // Answers come in order, so earlier heartbeats are lost.
+    // Answers arrive in order, so earlier unanswered heartbeats are lost.
     for (const each of beats.keys()) if (each <= beat) beats.delete(each)
     const mostMs = peerOf(from) === this.#failover()?.remoteWitness ? WITNESS_RTT_MS_MAX : Infinity
     step(this.#measuring, {
@@ -117,12 +123,16 @@ export class GroupTiming {
   }
 
   disconnected(peer: PeerId): void {
-    // A leader that loses a follower may step down for that.
+    // An election after a disconnect is not needless. That includes a leader that steps down because it has lost a
+    // follower.
     if (this.#led?.peer === peer || this.#led?.peer === peerOf(this.#group.member)) this.#led = undefined
     for (const member of this.#sentMs.keys()) if (peerOf(member) === peer) this.#sentMs.delete(member)
   }
 
-  /** Called a few times a second, and when the leader or the agreed timing has changed. */
+  /**
+   * Recomputes this member's timing. It is called a few times a second, and when the leader or the agreed timing has
+   * changed.
+   */
   update(): void {
     const agreed = this.#group.timing ?? DEFAULT_TIMING
     const nowMs = this.#clock.nowMs()
@@ -157,13 +167,16 @@ export class GroupTiming {
     else if (leader !== '') this.#noteReturn(peerOf(this.#group.member))
   }
 
-  /** `peer` shows that it lives. */
+  /**
+   * Handles a sign of life from `peer`. If it has only just been replaced as leader, the election was needless, and the
+   * minimum timeout is raised.
+   */
   #noteReturn(peer: PeerId): void {
     if (this.#led?.peer !== peer) return
     const { endedMs, term } = this.#led
     const nowMs = this.#clock.nowMs()
     if (endedMs === undefined || nowMs - endedMs > STALL_MS) return
-    // In the same term this member has only asked for votes, and the others have refused.
+    // If the term is unchanged there was no election: this member only asked for votes, and was refused.
     if (this.#group.status().term > term)
       this.#least = afterNeedlessElection(this.#group.timing ?? DEFAULT_TIMING, nowMs)
     this.#led = undefined
@@ -183,7 +196,7 @@ export class GroupTiming {
     this.#measuring ??= newMeasuring(nowMs)
     const voters = votersOf(this.#group.status().configuration)
     const followers = voters.filter((voter) => voter !== this.#group.member)
-    // Not in the step that elects this leader.
+    // Comparing the times keeps the proposal out of the Raft step that elects this leader.
     const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
     const hasPairs = (): boolean => this.#failover()?.hasPairs() === true
     if (isDefault && followers.length >= 2 && hasPairs())
@@ -198,7 +211,7 @@ export class GroupTiming {
       least: this.#least,
       hasPairs,
     }))
-      // If it fails, the next update proposes it again.
+      // If the proposal fails, the next update repeats it.
       this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})
   }
 }

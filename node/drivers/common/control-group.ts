@@ -8,12 +8,15 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { textOf } from '../../base/files.ts'
 
-/** A killed process leaves its group within milliseconds. After a second the empty group stays until the next boot. */
+/**
+ * The attempts to remove a busy cgroup, which a killed process leaves within milliseconds. After a second the removal
+ * gives up, and the cgroup stays until the next boot.
+ */
 const REMOVE_ATTEMPTS = 20
 const REMOVE_RETRY_MS = 50
 
 /**
- * The folders of this process's own groups, the preferred one first.
+ * Returns the folders of this process's own cgroups, with the preferred one first.
  *
  * @param mountinfo Content of /proc/self/mountinfo.
  * @param cgroup Content of /proc/self/cgroup.
@@ -27,7 +30,7 @@ export function ownGroups(mountinfo: string, cgroup: string): string[] {
       .map(([, controllers, ...path]) => [controllers ?? '', path.join(':')] as const),
   )
   const mounts = mountinfo.split('\n').flatMap((line) => {
-    // "36 35 98:0 /root /mount/point options - type source super-options"
+    // A line of mountinfo reads: "36 35 98:0 /root /mount/point options - type source super-options".
     const [left = '', right = ''] = line.split(' - ')
     const [type = '', , options = ''] = right.split(' ')
     const point = left.split(' ')[4]
@@ -46,7 +49,7 @@ const hasAll = (controllers: string, options: string): boolean => {
   return controllers.split(',').every((controller) => mounted.includes(controller))
 }
 
-/** The folder of the new group, or why there is none. */
+/** Creates a cgroup below this process's own. Returns its folder, or why it could not be created. */
 export async function makeGroup(
   name: string,
 ): Promise<{ readonly folder: string } | { readonly why: string }> {
@@ -54,7 +57,8 @@ export async function makeGroup(
   for (const own of ownGroups(textOf('/proc/self/mountinfo', 'utf8'), textOf('/proc/self/cgroup', 'utf8'))) {
     const folder = join(own, name)
     try {
-      // The group of this process exists, unless another mount hides its hierarchy.
+      // mkdir is not recursive: the parent is this process's cgroup, which exists unless another mount hides its
+      // hierarchy.
       await mkdir(folder)
       await access(join(folder, 'cgroup.procs'), constants.W_OK)
       return { folder }
@@ -65,7 +69,7 @@ export async function makeGroup(
   return { why: why.slice(0, 300) }
 }
 
-/** Removes the group of a guest that has ended. The keeper does the same, unless it was killed. */
+/** Removes the cgroup of a guest that has ended. The guest's keeper process does the same, unless it was killed. */
 export async function removeGroup(folder: string): Promise<void> {
   if (folder === '') return
   for (let attempt = 0; attempt < REMOVE_ATTEMPTS; attempt++) {

@@ -2,7 +2,7 @@
 import { type Epoch, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 
-/** What a failure has room for. */
+/** The maximum length of the reason in a failure. */
 export const WHY_CHARS_MAX = 300
 
 export const qemuFailure = (vm: string, why: string): GodwitError =>

@@ -1,15 +1,19 @@
-/** Tells whether two folders take their room from the same file system. */
+/** Determines whether two folders are on the same file system, and so share their free space. */
 import { readFile, realpath } from 'node:fs/promises'
 
 /**
- * A name that is equal for folders on the same file system, until that is unmounted. `stat` cannot give it, because each subvolume of
- * Btrfs has a device number of its own. The table of mounts has that of the file system, also for a bind mount.
+ * Returns an id that is equal for folders on the same file system, as long as it stays mounted. `stat` cannot give
+ * that, because each Btrfs subvolume has its own device number. The mount table has the file system's number, even for
+ * a bind mount.
  */
 export async function fileSystemOf(folder: string): Promise<string | undefined> {
   return deviceIn(await readFile('/proc/self/mountinfo', 'utf8'), await realpath(folder))
 }
 
-/** Follows the mounts down from the root, as the kernel does: a mount that another one has covered is not reached. */
+/**
+ * Returns the device of the mount that holds `path`. It follows mounts down from the root as the kernel does, so a
+ * covered mount is never reached.
+ */
 function deviceIn(mountinfo: string, path: string): string | undefined {
   const mounts = mountinfo.split('\n').flatMap((line) => {
     const [id, parent, device, , escaped] = line.split(' ')

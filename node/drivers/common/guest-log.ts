@@ -1,7 +1,7 @@
 /**
- * The serial log of a VM on this host, in parts. It lies in up to three files, in this order: what the VM wrote on its earlier host, what the
- * keeper moved to serial.log.1, and serial.log. Files are emptied and the VM moves, so a position in the log is the last bytes before it:
- * they are found again in whichever file they are.
+ * Reads the serial log of a VM on this host, one part at a time. The log is in up to three files, in this order: the
+ * output from the VM's earlier host, serial.log.1 which the keeper has rotated, and serial.log. Files are rotated and
+ * VMs move, so a position is identified by the bytes just before it. Those bytes are searched for in all files.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { exists } from '../../../storage/files/system/durable.ts'
@@ -11,9 +11,12 @@ import type { MachineFolder } from './machine-folder.ts'
 
 const EARLIER_LOG = 'earlier.log'
 
-/** One part: it fits into an answer, whatever JSON makes of it. */
+/** The size limit of one part, which fits into an answer even after JSON escaping. */
 const PART_BYTES_MAX = 64 * 1024
-/** What tells a position from others; guests write times and counts. */
+/**
+ * The number of bytes that identify a position in the log. They are usually unique, because guests print times and
+ * counters.
+ */
 const MARK_BYTES = 48
 
 type Position = { readonly offset: number; readonly mark: Buffer }
@@ -24,7 +27,7 @@ export async function readLog(folder: MachineFolder, after: string): Promise<Log
   return next ?? end(folder, (from?.mark.length ?? 0) > 0)
 }
 
-/** The usual case: serial.log has grown since. */
+/** Reads on from a position in the usual case, in which serial.log has only grown. */
 async function following(folder: MachineFolder, { offset, mark }: Position): Promise<LogPart | undefined> {
   if (offset < mark.length) return undefined
   const { bytes, size } = await readPart(folder.serialLog, mark.length + PART_BYTES_MAX, offset - mark.length)
@@ -32,7 +35,7 @@ async function following(folder: MachineFolder, { offset, mark }: Position): Pro
   return partOf(bytes, mark.length, offset - mark.length, size > offset + PART_BYTES_MAX)
 }
 
-/** After the keeper has emptied serial.log, or on another host. */
+/** Searches all files for a position, which is needed after serial.log was rotated or the VM has moved. */
 async function found(folder: MachineFolder, { mark }: Position): Promise<LogPart | undefined> {
   if (mark.length === 0) return undefined
   const { bytes, serialAt } = await wholeLog(folder)
@@ -46,26 +49,32 @@ async function found(folder: MachineFolder, { mark }: Position): Promise<LogPart
 async function end(folder: MachineFolder, isCut: boolean): Promise<LogPart> {
   const { bytes, serialAt } = await wholeLog(folder)
   const from = Math.max(0, bytes.length - PART_BYTES_MAX)
-  // Whole lines, so that no character is cut.
+  // The part starts at the beginning of a line, so that no UTF-8 character is split.
   const start = from === 0 ? 0 : bytes.indexOf(0x0a, from) + 1
   return { ...partOf(bytes.subarray(start), 0, start - serialAt, false), isCut }
 }
 
-/** The files one after another: at most 64 KiB of an earlier host, 1 MiB, and the newest of serial.log. */
+/** Concatenates the log files: at most 64 KiB from an earlier host, 1 MiB of serial.log.1, and the end of serial.log. */
 async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialAt: number }> {
   const read = (path: string): Promise<Buffer> => readFile(path).catch(() => Buffer.alloc(0))
   const older = [await read(folder.file(EARLIER_LOG)), await read(`${folder.serialLog}.1`)]
   const { bytes: newest, size = 0 } = await readPart(folder.serialLog, SERIAL_BYTES_MAX)
   const skipped = Math.max(0, size - SERIAL_BYTES_MAX)
-  // What lies between the older files and the newest bytes is left out, as if the log began there.
+  // If the start of serial.log is skipped, the older files are left out too, so that the result has no gap.
   const bytes = Buffer.concat([...(skipped > 0 ? [] : older), newest])
   return { bytes, serialAt: bytes.length - newest.length - skipped }
 }
 
-/** The keeper empties the file at 8 MiB; a position further back is of no interest. */
+/**
+ * How much of the end of serial.log is searched. The keeper rotates the file at 8 MiB, but older positions are of no
+ * interest.
+ */
 const SERIAL_BYTES_MAX = 2 * 1024 * 1024
 
-/** @param readAt Position of `read` in serial.log; negative in an older file. */
+/**
+ * Builds a part, and the cursor after it, from the bytes that were read.
+ * @param readAt The offset of `read` in serial.log, which is negative in an older file.
+ */
 function partOf(read: Buffer, skip: number, readAt: number, hasMore: boolean): LogPart {
   const whole = wholeCharacters(read)
   const mark = read.subarray(Math.max(0, whole - MARK_BYTES), whole)
@@ -77,7 +86,7 @@ function partOf(read: Buffer, skip: number, readAt: number, hasMore: boolean): L
   }
 }
 
-/** Length without a character whose last bytes are still to come. */
+/** Returns the length of `bytes` without an incomplete UTF-8 character at the end. */
 function wholeCharacters(bytes: Buffer): number {
   for (let back = 1; back <= Math.min(3, bytes.length); back++) {
     const byte = bytes[bytes.length - back] ?? 0
@@ -97,7 +106,10 @@ function readCursor(text: string): Position | undefined {
 
 export const hasEarlierLog = (folder: MachineFolder): Promise<boolean> => exists(folder.file(EARLIER_LOG))
 
-/** Only beside a guest that was started here: `forget` deletes it with the others. */
+/**
+ * Stores the log from the VM's earlier host. Use it only for a guest that was started here, so that `forget` deletes it
+ * with the guest's other files.
+ */
 export async function writeEarlierLog(folder: MachineFolder, log: Uint8Array): Promise<void> {
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   await writeFile(folder.file(EARLIER_LOG), log, { mode: 0o600 })

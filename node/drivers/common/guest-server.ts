@@ -1,10 +1,10 @@
-/** Whether a TCP server of a guest accepts connections, or answers an HTTP request. */
+/** Checks whether a TCP server of a guest accepts connections, or answers an HTTP request. */
 import { BlockList, connect, isIP, type Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ServerAddress } from '../guest-port.ts'
 
-/** The guest's refusal arrives within this time, on TCG as well. */
+/** The time within which a guest's refusal of a connection arrives, even under TCG. */
 const REFUSAL_MS = 1_000
 
 export const REASONS: Readonly<Record<string, string>> = {
@@ -17,8 +17,9 @@ export const REASONS: Readonly<Record<string, string>> = {
 const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 6 ? 'ipv6' : 'ipv4')
 
 /**
- * Addresses that cannot be a guest's. Its agent can report any address, and this host must not be sent to its own servers. A list for each
- * family, because a BlockList finds every IPv4 address in `::ffff:0:0/96`.
+ * The addresses that cannot be a guest's. A guest agent can report any address, and must not direct this host to the
+ * host's own servers. Each family has its own list, because a BlockList matches every IPv4 address against
+ * `::ffff:0:0/96`.
  */
 const NEVER_GUESTS = {
   ipv4: listOf(['0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3']),
@@ -32,7 +33,10 @@ function listOf(subnets: readonly string[]): BlockList {
   return list
 }
 
-/** `own`: the addresses of this host, such as that of a bridge, which a guest may report as well (`docker0`). */
+/**
+ * Returns whether `address` can belong to a guest. This host's addresses in `own` are refused, because a guest may
+ * report the same address, as for `docker0`.
+ */
 export function mayBeGuest(address: string, own: readonly string[]): boolean {
   if (isIP(address) === 0) return false
   const host = new BlockList()
@@ -45,8 +49,11 @@ export const ownAddresses = (): string[] =>
   Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address))
 
 /**
- * QEMU accepts the connections of a port forward itself, before the guest has. So the connection has to outlive the time of a refusal;
- * then this end closes its half, and the server's answer to that, or its greeting, proves that the guest has it.
+ * Resolves if the guest's server accepts a connection, or answers an HTTP request for `path`.
+ *
+ * QEMU accepts a connection to a forwarded port itself, before the guest does. So such a connection must survive
+ * REFUSAL_MS, and is then half-closed. The server's reaction to that, or its greeting, proves that the guest has
+ * accepted it.
  */
 export function connectServer(
   {
@@ -75,7 +82,7 @@ export function connectServer(
       return reject(refused('is no address of a guest'))
     const socket = connect({ host: address, port, localAddress, allowHalfOpen: true })
     let asking: NodeJS.Timeout | undefined
-    /** Without `why` the server has accepted the connection. */
+    /** Ends the check: as a failure if `why` is given, or else as a success. */
     const end = (why?: string): void => {
       clearTimeout(asking)
       clearTimeout(timer)
@@ -97,10 +104,13 @@ export function connectServer(
   })
 }
 
-/** `HTTP/1.1 200 `, which is all that is read of an answer. */
+/** The length of `HTTP/1.1 200 `, which is all that is read of a response. */
 const STATUS_LENGTH = 13
 
-/** A redirect counts as a success and is not followed: the guest must not send its host anywhere. */
+/**
+ * Sends an HTTP GET and checks the status. A redirect counts as a success and is not followed, because a guest must not
+ * direct its host to other servers.
+ */
 function get(socket: Socket, host: string, path: string, end: (why?: string) => void): void {
   let answer = ''
   socket.write(`GET ${path} HTTP/1.1\r\nHost: ${host}\r\nUser-Agent: godwit\r\nConnection: close\r\n\r\n`)

@@ -4,15 +4,18 @@ import type { FailedCheck } from '../../../protocols/telemetry/messages.ts'
 import { runForStatus } from '../../base/program.ts'
 import { clean, shortened } from '../../base/text.ts'
 
-/** By exit status. Any other end says nothing about the hardware. */
+/** The states for the exit statuses 0, 1 and 2. Any other result says nothing about the hardware. */
 const STATES = ['ok', 'warning', 'critical'] as const
-/** A dying disk can keep a program waiting for minutes. */
+/** The timeout of a check. A dying disk can block a program for minutes. */
 const RUN_MS = 60_000
 const OUTPUT_BYTES_MAX = 64 * 1024
 
 type CheckResult = Omit<FailedCheck, 'state'> & { readonly state: FailedCheck['state'] | 'ok' }
 
-/** @param onChange Called when a check has another state than before. It begins with `ok`. */
+/**
+ * Runs each check in a loop until `close` is called.
+ * @param onChange Called when a check's state changes. The initial state is `ok`.
+ */
 export function runHostChecks(
   programs: Readonly<Record<string, readonly string[]>>,
   pauseMs: number,
@@ -47,7 +50,7 @@ async function check(argv: readonly string[], signal: AbortSignal): Promise<Omit
   try {
     const terms = { timeoutMs: RUN_MS, outputBytesMax: OUTPUT_BYTES_MAX, hasOwnGroup: true, signal }
     const { output, status } = await runForStatus(argv, terms)
-    // Figures for graphs follow the bar.
+    // The performance data after `|` is dropped.
     const [line = ''] = output.trim().split(/[|\r\n]/)
     const why = shortened(clean(line.trim()), 160) || `it ended with status ${status}`
     return { state: STATES[status] ?? 'unknown', why }

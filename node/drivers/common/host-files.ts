@@ -1,4 +1,4 @@
-/** What a driver reads of files and stores of its host. */
+/** Helpers with which drivers read the host's files, free space and manifests. */
 import { open, readFile, stat, statfs } from 'node:fs/promises'
 import type { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -9,13 +9,13 @@ import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 
-/** What a sparse file takes on the file system; 0 when it does not exist. */
+/** Returns the disk space that a sparse file occupies, or 0 if the file does not exist. */
 export const allocatedBytes = (path: string): Promise<number> => stat(path).then(roomOf, () => 0)
 
 export const freeBytes = (folder: string): Promise<number> =>
   statfs(folder).then(({ bavail, bsize }) => bavail * bsize)
 
-/** What is free beyond the reserve, which is for guests and logs; negative within it. */
+/** Returns the free bytes beyond the reserve for guests and logs. The result is negative if the reserve is in use. */
 export const spareBytes = (folder: string, reserveShare = DISK_RESERVE_SHARE): Promise<number> =>
   statfs(folder).then(({ bavail, blocks, bsize }) => (bavail - reserveShare * blocks) * bsize)
 
@@ -24,7 +24,10 @@ export async function keepReserve(folder: string, reserveShare?: number): Promis
   if ((await spareBytes(folder, reserveShare)) < 0) throw new GodwitError({ code: 'DISK_FULL', path: folder })
 }
 
-/** At most `length` bytes from `position`, or else from the end. `size`: of the file; undefined when there is none. */
+/**
+ * Reads at most `length` bytes from `position`, or by default the end of the file. `size` is the file's size, or
+ * undefined if the file cannot be opened.
+ */
 export async function readPart(
   path: string,
   length: number,
@@ -39,7 +42,10 @@ export async function readPart(
   return { bytes: bytes.subarray(0, bytesRead), size }
 }
 
-/** Undefined when the file is missing or damaged. @param parse Also checks the checksum of a file that has one. */
+/**
+ * Reads and validates a JSON file. Returns undefined if it is missing or damaged.
+ * @param parse The parser, which may also verify a checksum.
+ */
 export const readJson = <T>(
   path: string,
   schema: z.ZodType<T>,

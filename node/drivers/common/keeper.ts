@@ -1,5 +1,6 @@
 /**
- * Starts keepers (keeper.sh). Each is the parent of one guest, in a session of its own, so it outlives this process.
+ * Starts keepers (keeper.sh). A keeper is the parent process of one guest, in a session of its own, so it outlives this
+ * process.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -13,13 +14,19 @@ import { LOCK_HELD, type MachineFolder, type Processes, readProcesses, readTail 
 import { POLL_MS } from './waits.ts'
 
 const KEEPER = join(import.meta.dirname, 'keeper.sh')
-/** The keeper forks twice before it writes its processes; on a busy small host that may take seconds. */
+/**
+ * The timeout of a keeper's start. It forks twice before it writes its process ids, which may take seconds on a small,
+ * busy host.
+ */
 const KEEPER_MS = 15_000
 
-/** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
+/** Environment variables that may hold the peer's tokens and passwords. They are removed, because QEMU could read them. */
 const SECRET = /^GODWIT_|_proxy$/i
 
-/** Every child inherits LevelDB's files, open for writing, and a guest must not. sh cannot close a descriptor above 9. */
+/**
+ * A Bash wrapper that closes inherited descriptors. Every child inherits LevelDB's files open for writing, which a
+ * guest must not have. Plain sh cannot close descriptors above 9.
+ */
 const CLOSING = [
   '/bin/bash',
   '-pc',
@@ -27,7 +34,7 @@ const CLOSING = [
   'keeper',
 ] as const
 
-/** In place of the exit status of a keeper whose shell cannot be started. */
+/** The substitute exit status for a keeper whose shell cannot be started. */
 const NOT_STARTED = 71
 /** Begins the line in keeper.log that separates the messages of a start from those of earlier ones. */
 const START = '--- start '
@@ -36,7 +43,10 @@ export type KeeperOptions = {
   readonly folder: MachineFolder
   /** The VM's name, for errors. */
   readonly name: string
-  /** Must match the permit in the machine folder (keeper.sh). */
+  /**
+   * The token of this start. The keeper starts the guest only if the file `permit` in the machine folder has the same
+   * token (keeper.sh).
+   */
   readonly token: string
   /** Folder of the guest's control group; empty when it has none. */
   readonly cgroup: string
@@ -51,7 +61,7 @@ export type Keeper = {
 }
 
 /**
- * Resolves once the guest's process exists.
+ * Starts a keeper, and resolves once the guest's process exists.
  *
  * @throws GodwitError ILLEGAL_STATE when another guest of the VM runs; HYPERVISOR with the keeper's last message.
  */
@@ -76,7 +86,7 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   const deadline = performance.now() + KEEPER_MS
   for (;;) {
     const processes = await readProcesses(folder)
-    // While another keeper holds the lock, the file names that keeper's processes.
+    // The pid is compared, because while another keeper holds the lock, the file names that keeper's processes.
     if (processes !== undefined && processes.keeper.pid === keeper.pid) return { processes, ended }
     if (status === LOCK_HELD) throw wrongState(name, 'running', 'started')
     if (status !== undefined) throw await startFailure(folder, name, `its keeper ended with ${status}`)
@@ -86,7 +96,10 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   }
 }
 
-/** Why a guest did not start: the last line that its program or the keeper logged, or `otherwise` when they logged nothing. */
+/**
+ * Returns the error for a guest that did not start. Its reason is the last line that its program or the keeper logged,
+ * or `otherwise` when they logged nothing.
+ */
 export async function startFailure(
   folder: MachineFolder,
   vm: string,
@@ -99,14 +112,14 @@ export async function startFailure(
 }
 
 /**
- * Whether a signal ended the guest's newest process. QEMU ends with status 0 then too, as after a shutdown, but says so.
- * Read from the log, because no peer may have been connected to QEMU when it ended.
+ * Returns whether a signal ended the guest's latest process. QEMU then exits with status 0 as after a shutdown, but
+ * logs the signal. The log is used because no peer may have been connected when QEMU ended.
  */
 export async function wasTerminated(folder: MachineFolder): Promise<boolean> {
   return (await messages(folder)).some((line) => line.includes('terminating on signal '))
 }
 
-/** What QEMU and the keeper have logged since the newest start. */
+/** Returns the lines that QEMU and the keeper have logged since the latest start. */
 export async function messages(folder: MachineFolder): Promise<string[]> {
   const lines = (await readTail(folder.keeperLog, 4096)).trim().split('\n')
   return lines.slice(lines.findLastIndex((line) => line.startsWith(START)) + 1)

@@ -36,33 +36,36 @@ const recordSchema = z.object({
   name: z.string(),
   epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
   qmp: z.string(),
-  /** Folder of its control group; empty when it has none. */
+  /** The folder of the guest's cgroup, or empty if it has none. */
   cgroup: z.string(),
-  /** Of a container: the folders of the control groups that have its own processes. */
+  /** For a container, the folders of the cgroups that hold the container's own processes. */
   groups: z.array(z.string()).optional(),
-  /** Of a container that is off for its site: its disks are mounted for `vm cp`. */
+  /** Whether the container counts as stopped, and only has its disks mounted for `vm cp`. */
   isIdle: z.boolean().optional(),
   startedAt: z.string(),
-  /** Disks that were started before their base was written. */
+  /** The disks whose base is served by a process, because the guest started before the base was completely written. */
   served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
-  /** Missing when QEMU runs as the peer's user. */
+  /** The user and the folders of a confined QEMU. Absent if QEMU runs as the peer's user. */
   confinement: confinementSchema.optional(),
-  /** Why a peer of root could not confine it. */
+  /** Why QEMU runs as root, if a peer that runs as root could not confine it. */
   whyRoot: z.string().optional(),
-  /** Features of its cards that some hosts lack. */
+  /** The features of the guest's NICs that some hosts lack. */
   cards: z.array(z.string()).optional(),
-  /** The folder of its TPM. */
+  /** The folder of the guest's TPM. */
   tpm: z.string().optional(),
-  /** Of the start and of what was plugged in since, without user data. */
+  /** The spec with which the guest was started, with later hot-plugged changes and without user data. */
   spec: z.string().optional(),
   /**
-   * The guest comes from another host with move `m`, and is not known to have run here. `isComplete`: its memory and its disks are here.
-   * `isWaking`: QEMU may have been told to run it.
+   * Set while the guest arrives from another host with move `m`, and is not known to have run here. `isComplete` means
+   * that its memory and disks are here. `isWaking` means that QEMU may have been told to run it.
    */
   arrival: z.object({ m: z.string(), isComplete: z.boolean(), isWaking: z.boolean().optional() }).optional(),
-  /** Why its CPUs are stopped, where QEMU cannot tell: during and after a move. */
+  /** Why the guest's CPUs are stopped. It is recorded because QEMU cannot tell during and after a move. */
   paused: z.enum(['operator', 'asleep']).optional(),
-  /** It was sent, and then woken here as a paused guest. QEMU reports it as sent until its CPUs run. */
+  /**
+   * Whether the guest was sent to another host, and then taken back as a paused guest. QEMU reports it as migrated
+   * until its CPUs run.
+   */
   isTakenBack: z.boolean().optional(),
 })
 
@@ -72,9 +75,9 @@ const KEYS_WITHOUT_SUM = ['version', 'vm', 'name', 'epoch', 'qmp', 'cgroup', 'st
 /** The content of machine.json. */
 export type MachineRecord = z.infer<typeof recordSchema>
 
-/** Linux allows 108 bytes for the path of a unix socket, with the closing zero. */
+/** Linux allows 108 bytes for the path of a unix socket, including the terminating NUL. */
 const SOCKET_PATH_BYTES_MAX = 107
-/** A busy host may need seconds to start a process. */
+/** The timeout for running flock. A busy host may need seconds to start a process. */
 const LOCK_MS = 10_000
 /** The exit status of a keeper, and of flock, when another process holds the lock. */
 export const LOCK_HELD = 75
@@ -103,7 +106,10 @@ export function machineFolder(root: string, vm: VmId): MachineFolder {
   }
 }
 
-/** The folder as the guest of `record` uses it: a confined QEMU makes the sockets of captures and moves in a folder of its own. */
+/**
+ * Returns the folder with the socket paths that this guest uses. A confined QEMU creates the sockets for captures and
+ * moves in a folder of its own.
+ */
 export const usedFolder = (folder: MachineFolder, { confinement }: MachineRecord): MachineFolder => ({
   ...folder,
   socket: (name) =>
@@ -112,16 +118,19 @@ export const usedFolder = (folder: MachineFolder, { confinement }: MachineRecord
       : folder.socket(name),
 })
 
-/** In the folder, or in one with a shorter path. */
+/** Returns a socket's path in `folder`, or in a temporary folder if that path would be too long. */
 function socketPath(folder: string, name: string): string {
   const path = join(folder, `${name}.sock`)
   return fits(path) ? path : shortPath(folder, name)
 }
 
-/** Of the process that serves a base, whose name begins with that of its image. */
+/**
+ * Returns the socket of the process that serves a base. The base's name, which begins with its image's, is shortened
+ * for it.
+ */
 export const baseSocket = (folder: string, name: string): string => socketPath(folder, name.slice(0, 16))
 
-/** For the sockets of a confined QEMU. Its parent exists. */
+/** Returns the folder for the sockets of a confined QEMU, and ensures that its parent exists. */
 export async function socketFolder(folder: string): Promise<string> {
   const path = join(folder, 'qemu')
   if (fits(join(path, 'console.sock'))) return path
@@ -129,7 +138,7 @@ export async function socketFolder(folder: string): Promise<string> {
   const shared = dirname(short)
   await mkdir(shared, { mode: 0o700 }).catch(() => {})
   const { uid, mode } = await lstat(shared)
-  // Any user can make it first.
+  // The owner is checked, because any user could have created this temporary folder first.
   if (uid !== process.getuid?.() || (mode & 0o022) !== 0)
     throw new GodwitError({ code: 'IO', path: shared, why: 'another user can write to it; delete it' })
   return short
@@ -164,24 +173,25 @@ export async function writeRecord(
   await syncFolder(join(folder.path, '..'))
 }
 
-/** Replaces the record of a guest that exists. Not synced: a power cut ends the guest too. */
+/** Replaces the record of an existing guest. It is not synced, because a power cut ends the guest too. */
 export async function changeRecord(folder: MachineFolder, record: MachineRecord): Promise<void> {
   const changed = folder.file('machine.json.new')
   await writeFile(changed, jsonWithSum(record), { mode: 0o600 })
   await rename(changed, folder.file('machine.json'))
 }
 
-/** Writes the record synced, as each new epoch needs. */
+/** Writes the record and syncs it, which is required for each new epoch. */
 export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promise<void> =>
   writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
 
-/** Records that the guest has ended. One that was never woken here leaves no epoch. */
+/** Records that the guest has ended. An incoming guest that never ran here leaves no record of its epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
-  // Seed and initrd have the values of secrets, and each start makes them again.
+  // These files are deleted because the cloud-init seed and the initrd contain secrets. Each start creates them again.
   for (const name of ['cidata.iso', 'initrd', 'kernel']) await unlink(folder.file(name)).catch(() => {})
   const record = folder.file('machine.json')
   const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
-  // In a copy of the data folder the record names folders of the original, where a guest may run.
+  // The folders are deleted only if the record belongs to this data folder. In a copied data folder it names the
+  // original's folders, where a guest may be running.
   if (confinement !== undefined && qmp === folder.qmp)
     for (const path of [confinement.sockets, confinement.lent])
       await rm(path, { recursive: true, force: true }).catch(() => {})
@@ -193,7 +203,10 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
 
 export type Processes = { readonly keeper: ProcessId; readonly guest: ProcessId }
 
-/** The processes that the keeper wrote down; undefined when there are none, or they are from an earlier boot. */
+/**
+ * Reads the process ids that the keeper has recorded. Returns undefined if there are none, or they are from an earlier
+ * boot.
+ */
 export async function readProcesses(folder: MachineFolder): Promise<Processes | undefined> {
   const [text, boot] = await Promise.all([
     readText(folder.file('process')),
@@ -218,7 +231,8 @@ export async function readExit(folder: MachineFolder): Promise<number | undefine
 /**
  * Withdraws the permit of an earlier start, so that a keeper that has not started its guest yet cannot do so any more.
  *
- * @returns True: no guest of the VM runs, or will. False: a keeper or guest still holds the lock after `waitSeconds`.
+ * @returns True if no guest of the VM runs or can still start. False if a keeper or guest still holds the lock after
+ * `waitSeconds`.
  */
 export async function revokePermit(folder: MachineFolder, waitSeconds: number): Promise<boolean> {
   const lock = ['-w', String(waitSeconds), '-E', String(LOCK_HELD), folder.file('lock')]
@@ -234,7 +248,10 @@ export async function readTail(path: string, bytes: number): Promise<string> {
   return Buffer.concat([older, tail]).toString('latin1')
 }
 
-/** A damaged file counts as missing: the lock and the processes show whether a guest runs. */
+/**
+ * Reads a machine record. A damaged file counts as missing, because the lock and the processes show whether a guest
+ * runs.
+ */
 const recordIn = (path: string): Promise<MachineRecord | undefined> =>
   readJson(path, recordSchema, (text) => readJsonWithSum(text, KEYS_WITHOUT_SUM))
 

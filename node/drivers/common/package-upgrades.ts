@@ -1,4 +1,4 @@
-/** Adapter: upgrades of a host that has the Debian package, on systemd and node/packaging/debian/versions.sh. */
+/** Implements upgrades for a host that has the Debian package, with systemd and node/packaging/debian/versions.sh. */
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { link, mkdir, rename, rm } from 'node:fs/promises'
@@ -17,28 +17,31 @@ import { NO_UPGRADES, type UpgradeRecord, type Upgrades } from '../upgrades.ts'
 import { packSteadyParts } from './release-archive.ts'
 
 const VERSIONS = '/usr/lib/godwit-versions'
-/** godwit-upgrade.service names it too. */
+/** The updater's state file. godwit-upgrade.service has this path too. */
 const RECORD = '/var/lib/godwit-upgrade/state.json'
-/** apt may download for hours over a slow link. */
+/** The timeout of an upgrade step. apt may download for hours over a slow link. */
 const RUN_MS = 6 * 3_600_000
 const OUTPUT_BYTES_MAX = 16 * 1024 ** 2
-/** apt needs the host's proxy. */
+/** The environment variables that are passed to the programs, because apt needs the host's proxy. */
 const PASSED = /^(https?|no)_proxy$/i
 
 const SYSTEMCTL: Record<Parameters<Upgrades['control']>[0], readonly string[]> = {
   'start-updater': ['start godwit-upgrade'],
   'stop-updater': ['stop godwit-upgrade'],
-  // A peer that hangs while it starts would keep `restart` from ending.
+  // `systemctl restart` is not used, because it would never return if the peer hangs at startup.
   'restart-peer': ['stop godwit', 'start --no-block godwit'],
   reboot: ['reboot'],
 }
 
-/** Undefined unless this process is of the Debian package, and of root. The updater has no `images`. */
+/**
+ * Returns the upgrade operations, or undefined unless this process runs as root from the Debian package. The updater
+ * passes no `images`.
+ */
 export function packageUpgrades({ dataDir, upgrade }: Config, images?: ImageFiles): Upgrades | undefined {
   if (!process.execPath.startsWith(`${VERSIONS}/`) || process.getuid?.() !== 0) return undefined
-  // The units of the peer and of the updater pass no flags.
+  // The flags are empty, because the systemd units of the peer and the updater pass none.
   const fleetFile = fleetFileOf({}, process.env, thisMachine())
-  /** A hard link to the file of the last stable revision. */
+  /** A hard link to the fleet's configuration file of the last stable revision. */
   const keptFile = `${fleetFile}.kept`
   const archive = join(dataDir, 'scratch', 'release.tar')
   const versions = (...args: string[]): Promise<string> => run([`${VERSIONS}/proven/versions.sh`, ...args])
@@ -116,7 +119,7 @@ async function writeText(path: string, text: string, mode: number): Promise<void
   await writeWhole(path, (file) => file.writeFile(text), mode)
 }
 
-/** Makes `path` a hard link to `file`, or removes it. Neither needs room on the disk. */
+/** Makes `path` a hard link to `file`, or removes `path` if `file` is undefined. Neither needs free disk space. */
 async function linkAs(path: string, file: string | undefined): Promise<void> {
   await rm(file === undefined ? path : `${path}.new`, { force: true })
   if (file !== undefined && textOf(file) !== textOf(path)) {
@@ -126,7 +129,7 @@ async function linkAs(path: string, file: string | undefined): Promise<void> {
   await syncFolder(dirname(path))
 }
 
-/** Empty if the file does not exist. */
+/** Reads a text file, or returns an empty string if the file does not exist. */
 function textOf(path: string): string {
   try {
     return readFileSync(path, 'utf8')

@@ -1,14 +1,18 @@
 /**
- * Pools: folders on other file systems for disks and for the chunk store (docs/guides/pools.md). The peer makes a folder with a random
- * name in each, so it tells an empty mount point from its disk, and two hosts that name one share never meet. The data folder has:
+ * Pools: folders on other file systems for disks and for the chunk store (docs/guides/pools.md). The peer creates a
+ * folder with a random name in each pool. So it can tell an empty mount point from the mounted disk, and two hosts that
+ * use one share never collide. The data folder has:
  *
- *   pools/<name>         a symbolic link to that folder. Without it the peer begins a new one
- *   pools/<name>.json    its size and what it holds, for the time that it is away
- *   pools/<name>.shared  made by an operator: the pool is meant to lie on the file system of the data folder, or of another pool
+ *   pools/<name>         a symbolic link to that folder. Without the link the peer creates a new folder
+ *   pools/<name>.json    the pool's size and contents, for the time that the pool is unavailable (*away*)
+ *   pools/<name>.shared  made by an operator: the pool is meant to share the file system of the data folder or of another pool
  *
- *   away ──a look succeeds: read it, once──▶ present ──its folder is gone, or a look fails or takes HANG_MS──▶ away
+ * The peer probes each pool periodically. The code calls a probe a *look*.
  *
- * Invariant: no call on a pool is synchronous, and one look runs at a time. So a pool that hangs keeps a bounded number of threads.
+ *   away ──a probe succeeds: load the pool, once──▶ present ──its folder is gone, or a probe fails or takes `hangMs`──▶ away
+ *
+ * Invariant: no call on a pool is synchronous, and one probe runs at a time. So a pool that hangs blocks a bounded
+ * number of threads.
  */
 import { randomBytes } from 'node:crypto'
 import { constants } from 'node:fs'
@@ -24,9 +28,15 @@ import { fileSystemOf } from './file-system.ts'
 import { readJson } from './host-files.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
 
-/** `lookMs`: each look syncs a write. `hangMs`: a busy disk may take many seconds for that. `startMs`: so long the peer's start waits. */
+/**
+ * `lookMs` is the interval of probes, each of which syncs a write. `hangMs` is their timeout, because a busy disk may
+ * take many seconds. `startMs` is how long the peer's start waits for a probe.
+ */
 const TIMES = { lookMs: 10_000, hangMs: 30_000, startMs: 10_000 }
-/** With all pools that is half of the threads which `godwit up` gives libuv. */
+/**
+ * The most concurrent reads in one pool. All pools together can then use half of the threads that `godwit up` gives
+ * libuv.
+ */
 const READS_MAX = 8
 const READ_TURN_MS = 24 * 3_600_000
 
@@ -43,13 +53,13 @@ export type Room = { readonly totalBytes: number; readonly freeBytes: number }
 
 type PoolsOptions = {
   readonly dataDir: string
-  /** As in the configuration. */
+  /** The configured path of each pool, by its name. */
   readonly paths: Readonly<Record<string, string>>
   readonly capacitiesGiB?: Readonly<Record<string, number>>
   readonly times?: typeof TIMES
 }
 
-/** Also those that the configuration no longer names: what they hold stays in use. */
+/** Opens all pools. This includes pools that were removed from the configuration, because their contents stay in use. */
 export async function openPools({
   capacitiesGiB = {},
   dataDir,
@@ -72,7 +82,7 @@ export async function openPools({
     return { terms: { name, link, folder, known, times, capacity, isNamed, fileSystems }, record }
   })
   const all = await Promise.all(read)
-  // Of two pools on one file system, the one that had it first counts its room.
+  // If two pools share a file system, its capacity is counted for the pool that was there first.
   const isSettled = (record: PoolRecord | undefined): number =>
     Number(record !== undefined && !record.sharesWith)
   for (const { terms } of all.toSorted((a, b) => isSettled(b.record) - isSettled(a.record)))
@@ -86,20 +96,23 @@ type Terms = {
   readonly name: string
   readonly link: string
   readonly folder: string
-  /** Where the link leads; undefined for a new pool. */
+  /** The target of the pool's symbolic link, or undefined for a new pool. */
   known: string | undefined
   readonly times: typeof TIMES
   readonly capacity: number | undefined
-  /** By the configuration. */
+  /** Whether the configuration names this pool. */
   readonly isNamed: boolean
-  /** All pools share this table. It has the file system of each pool at its last look. The first pool on a file system counts its room. */
+  /**
+   * The file system of each pool at its last probe, in a table that all pools share. A file system's capacity is
+   * counted for its first pool.
+   */
   readonly fileSystems: Map<string, string | undefined>
 }
 
 export class Pool implements Mount {
   readonly name: string
   readonly folder: string
-  /** `vms/<vm>`, `copies/<name>`, `kept/<name>`, and `held` while the store has files there. */
+  /** The pool's contents: `vms/<vm>`, `copies/<name>`, `kept/<name>`, and `held` while the store has files there. */
   contents: readonly string[]
   readonly #terms: Terms
   readonly #closing = new AbortController()
@@ -117,7 +130,7 @@ export class Pool implements Mount {
   /** Whether an operator has said that this pool may share a file system. */
   #mayShare = false
   #hasLooked = false
-  /** Reads its disks. Others take it for away until then. */
+  /** The pending function that loads the pool's disks. The pool counts as unavailable until it has run. */
   #load: (() => Promise<void>) | undefined
 
   constructor(terms: Terms, record: PoolRecord | undefined) {
@@ -137,7 +150,10 @@ export class Pool implements Mount {
     return !this.#terms.isNamed
   }
 
-  /** As of a `FolderId` (../qemu/disks/folder/folder-id.ts), like the next three. */
+  /**
+   * Whether the pool has a fault. This and the next three members implement `FolderId`
+   * (../qemu/disks/folder/folder-id.ts).
+   */
   get isUnknown(): boolean {
     return this.#fault !== undefined
   }
@@ -153,10 +169,13 @@ export class Pool implements Mount {
     if (this.isUnknown) throw this.#error()
   }
 
-  /** Calls `load` once, as soon as the pool is present. Resolves after that, or when it is away for now. */
+  /**
+   * Calls `load` once, as soon as the pool is available. Resolves after that call, or earlier if the pool is
+   * unavailable.
+   */
   async open(load: () => Promise<void>): Promise<void> {
     this.#load = load
-    // The first look may have begun before.
+    // Two probes may be needed, because the first may have begun before `load` was set.
     for (let looks = 0; looks < 2 && this.#load === load && !this.isUnknown; looks++)
       await this.#lookBriefly()
   }
@@ -179,7 +198,10 @@ export class Pool implements Mount {
     return this.#reading(async () => (signal.throwIfAborted(), work()))
   }
 
-  /** The chunk store has segments in it, or will have. It need not wait until the disks are read. */
+  /**
+   * Marks the pool as used by the chunk store, and returns the store's access to it. That access does not wait until
+   * the disks are loaded.
+   */
   forChunks(): Mount {
     this.#hasChunks = true
     const isAway = (): boolean => this.isUnknown
@@ -196,7 +218,7 @@ export class Pool implements Mount {
     }
   }
 
-  /** As of the last call, or of the last look. */
+  /** Returns the total and free space from the previous call or probe, and refreshes them in the background. */
   room(): Room {
     if (!this.#isMeasuring && !this.isAway) {
       this.#isMeasuring = true
@@ -207,14 +229,15 @@ export class Pool implements Mount {
     return this.#room
   }
 
-  /** Undefined for one that is neither named nor in use. */
+  /** Returns the pool's state, or undefined if the pool is neither configured nor in use. */
   state(): PoolState | undefined {
     const { capacity = this.#room.totalBytes, isNamed, link } = this.#terms
     if (!isNamed && this.contents.length === 0 && !this.#hasChunks) return undefined
     const vms = this.contents.flatMap((path) => /^vms\/(.+)/.exec(path)?.[1] ?? [])
     const away = this.isAway && { away: { why: this.#fault ?? 'is being read', link } }
     const other = this.#sharesWith()
-    // An operator who has also given the pool a capacity has divided the file system.
+    // A shared pool's capacity counts if the operator has allowed the sharing and set a capacity, which divides the
+    // file system.
     const isCounted = other === '' || (this.#mayShare && this.#terms.capacity !== undefined)
     const shares = !isCounted && { shares: { with: other, mark: this.#mayShare ? '' : `${link}.shared` } }
     const used = { vms, hasDisks: this.contents.length > 0, hasChunks: this.#hasChunks }
@@ -229,7 +252,10 @@ export class Pool implements Mount {
     }
   }
 
-  /** The name of the pool that counts the room of this pool's file system. It is empty if this pool counts that room itself. */
+  /**
+   * Returns the other pool for which this file system's capacity is counted, or an empty string if it is counted for
+   * this pool.
+   */
   #sharesWith(): string {
     const { fileSystems, isNamed, name } = this.#terms
     const own = fileSystems.get(name)
@@ -238,11 +264,11 @@ export class Pool implements Mount {
     return first === name ? '' : (first ?? '')
   }
 
-  /** Synced. */
+  /** Writes the pool's contents to its record in the data folder, and syncs the record. */
   record(contents: readonly string[]): Promise<void> {
     this.contents = [...new Set(contents)].toSorted()
     return this.#recording(async () => {
-      // Until its first look it is not known whether a pool of version 0.2.0 shares a file system.
+      // Until its first probe it is not known whether a pool of version 0.2.0 shares a file system.
       const sharesWith = this.#hasLooked ? this.#sharesWith() : this.#atStart?.sharesWith
       const hasChunks = this.#hasChunks || this.#atStart?.hasChunks
       const text = JSON.stringify({
@@ -257,7 +283,7 @@ export class Pool implements Mount {
     })
   }
 
-  /** Resolves after the first look, or when that takes long. */
+  /** Starts probing the pool periodically. Resolves after the first probe, or after `startMs`. */
   async watch(): Promise<void> {
     await this.#lookBriefly()
     const { signal } = this.#closing
@@ -318,7 +344,8 @@ export class Pool implements Mount {
   async #lookAtFileSystem(): Promise<void> {
     const { capacity, fileSystems, isNamed, link, name } = this.#terms
     if (isNamed) fileSystems.set(name, await fileSystemOf(this.folder))
-    // With version 0.2.0 a capacity of its own was the way to divide a file system.
+    // A pool from version 0.2.0 with its own capacity is marked as shared, because that version divides a file system
+    // by capacities alone.
     const isEarlier = this.#atStart !== undefined && this.#atStart.sharesWith === undefined
     if (!this.#hasLooked && isEarlier && capacity !== undefined && this.#sharesWith() !== '')
       await writeWhole(`${link}.shared`, async () => {}, 0o600)
@@ -359,7 +386,10 @@ export class Pool implements Mount {
   }
 }
 
-/** A dead device or server answers most other calls from memory. A pool that is full is present. */
+/**
+ * Probes a pool with a synced write, because most other calls to a dead device or server are answered from the cache. A
+ * full pool counts as available.
+ */
 async function writeProbe(path: string): Promise<void> {
   try {
     await using file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600)

@@ -1,8 +1,9 @@
 /**
- * A release as an image: a tar archive of the Debian package's /usr/lib/godwit, with the rest of the package in `.package`.
+ * Packs a release as an image: a tar archive of the Debian package's /usr/lib/godwit, with the rest of the package in
+ * `.package`.
  *
- * The archive begins with Node and the npm packages, and has no timestamps or owners. So two releases share most of their chunks, and a
- * host can make those chunks from its installed files.
+ * The archive begins with Node and the npm packages, and has no timestamps or owners. So two releases share most of
+ * their chunks, and a host can make those chunks from its installed files.
  */
 import { readdir, realpath, rename } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,7 +13,7 @@ import { runProgram } from '../../base/program.ts'
 const STEADY = ['bin', 'node_modules']
 const SAME_BYTES =
   '--format=gnu --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --hard-dereference'
-/** 170 MiB on the SD card of a small board. */
+/** The timeout of packing or unpacking, enough for 170 MiB on the SD card of a small board. */
 const RUN_MS = 600_000
 
 const run = (...argv: string[]): Promise<string> =>
@@ -23,7 +24,11 @@ const pack = (folder: string, names: readonly string[], to: string): Promise<str
 
 export const packSteadyParts = (installed: string, to: string): Promise<string> => pack(installed, STEADY, to)
 
-/** @returns The archive, in `scratch`. @throws GodwitError IMAGE_INVALID */
+/**
+ * Converts a Debian package into a release archive.
+ * @returns The path of the archive, which is in `scratch`.
+ * @throws GodwitError IMAGE_INVALID
+ */
 export async function packRelease(deb: string, scratch: string): Promise<string> {
   const [tree, home, archive] = [join(scratch, 'tree'), join(scratch, 'home'), join(scratch, 'release.tar')]
   try {

@@ -1,9 +1,9 @@
-/** The unix sockets of QEMU and of the servers of bases. */
+/** Helpers for the unix sockets of QEMU and of the processes that serve base images. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 
-/** An error after the connection is made shows as 'close'. */
+/** Connects to a unix socket. A later error appears only as the 'close' event. */
 export async function connectTo(path: string): Promise<Socket> {
   const socket = connect(path).on('error', () => {})
   await once(socket, 'connect')

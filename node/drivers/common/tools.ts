@@ -25,23 +25,23 @@ const PACKAGES = {
 
 export type Tool = keyof typeof PACKAGES
 
-/** Each file of that name in a folder of PATH, in their order. */
+/** Returns every file of that name in the folders of PATH, in PATH's order. */
 export function programsOf(name: string): string[] {
   const folders = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder))
   return [...new Set(folders.map((folder) => join(folder, name)))].filter((path) => existsSync(path))
 }
 
-/** Changes when the tool is upgraded. Undefined when it is in no folder of PATH. */
+/** Returns a fingerprint that changes when the tool is upgraded, or undefined if the tool is not in PATH. */
 export function identityOf(tool: Tool): string | undefined {
   const [path = ''] = programsOf(tool)
   const found = statSync(path, { throwIfNoEntry: false })
   return found && `${path} ${found.ino} ${found.mtimeMs}`
 }
 
-/** Only synchronous copies need these. */
+/** The tools that only synchronous copies need. */
 export const COPY_TOOLS: readonly Tool[] = ['qemu-storage-daemon', 'perl']
 export const TPM_TOOLS: readonly Tool[] = ['swtpm', 'perl']
-/** Every guest needs these, and the QEMU of its architecture. */
+/** The tools that every guest needs, besides the QEMU for its architecture. */
 export const GUEST_TOOLS: readonly Tool[] = ['qemu-img', 'qemu-nbd', 'setpriv', 'flock', 'unshare']
 
 export const missingTools = (among: readonly Tool[]): { tool: Tool; package: string }[] =>
@@ -52,10 +52,10 @@ export const toolMissing = (tool: Tool): GodwitError =>
 
 export type ToolResult = { readonly code: number; readonly stdout: string; readonly stderr: string }
 
-/** `qemu-img map` prints about 150 bytes for each extent: enough for 400,000 extents. */
+/** The output limit is enough for 400,000 extents from `qemu-img map`, which prints about 150 bytes for each. */
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024
 
-/** For the commands of qemu-img that read or write some KiB, such as `info` and `create`. */
+/** The timeout of qemu-img commands that read or write only a few KiB, such as `info` and `create`. */
 const QEMU_IMG_MS = 30_000
 
 export const qemuImg = (...args: string[]): Promise<ToolResult> => runTool('qemu-img', args, QEMU_IMG_MS)
@@ -83,7 +83,10 @@ export function lastErrorLine(tool: Tool, { stderr, code }: ToolResult): string 
   return (lastLine(stderr).replace(`${tool}: `, '') || `${tool} ended with ${code}`).slice(0, 300)
 }
 
-/** Starts a tool that is killed when this process dies. `stderr` settles when it has ended, with the last of what it wrote there. */
+/**
+ * Starts a tool that is killed when this process dies. `stderr` resolves with the end of the tool's error output once
+ * the tool has exited.
+ */
 export function spawnTool(
   tool: Tool | 'guestfish',
   args: readonly string[],

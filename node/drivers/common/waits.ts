@@ -1,12 +1,15 @@
-/** How a driver waits: for its own promises, and for processes that send no event. */
+/** Helpers for drivers: timeouts, polling, queues, and adapters from promises to callbacks. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Done } from '../../../protocols/outcome.ts'
 
-/** Starts, ends and the pause of a move are prolonged by up to this. */
+/** The polling interval. It adds up to this much to a guest's start, its end, and the downtime of a move. */
 export const POLL_MS = 5
 
-/** Calls a port's `done` after the call has returned, and outside the promise, so that an exception in it ends the process. */
+/**
+ * Passes a promise's result to `done`, always after this call has returned. `done` runs outside the promise chain, so
+ * that an exception in it ends the process.
+ */
 export function answer<T>(work: Promise<T>, done: Done<T>): void {
   void work.then(
     (value) => setImmediate(() => done(ok(value))),
@@ -14,7 +17,7 @@ export function answer<T>(work: Promise<T>, done: Done<T>): void {
   )
 }
 
-/** The same function as a method of a port, which takes `done` last. */
+/** Turns an async function into a method of a port, which takes the callback `done` as its last argument. */
 export const withDone =
   <A extends unknown[], T>(work: (...args: A) => Promise<T>) =>
   (...args: [...A, Done<T>]): void =>
@@ -24,7 +27,7 @@ export const withDone =
 export const idle = (ms: number, signal?: AbortSignal): Promise<void> =>
   sleep(ms, undefined, { ref: false, signal }).catch(() => {})
 
-/** @returns Whether `isOver` has become true within `limitMs`. */
+/** Polls `isOver`, and returns whether it became true within `limitMs`. */
 export async function poll(limitMs: number, isOver: () => boolean | Promise<boolean>): Promise<boolean> {
   const endMs = performance.now() + limitMs
   while (!(await isOver())) {
@@ -34,12 +37,18 @@ export async function poll(limitMs: number, isOver: () => boolean | Promise<bool
   return true
 }
 
-/** @throws GodwitError TIMEOUT, which names `what`. */
+/**
+ * Polls until `isOver` is true.
+ * @throws GodwitError TIMEOUT after `afterMs`. The error names `what`.
+ */
 export async function waitFor(what: string, afterMs: number, isOver: () => Promise<boolean>): Promise<void> {
   if (!(await poll(afterMs, isOver))) throw new GodwitError({ code: 'TIMEOUT', what, afterMs })
 }
 
-/** Settles as `work` does. @throws GodwitError TIMEOUT when it has made no progress for `afterMs`. The work goes on. */
+/**
+ * Runs `work` with a timeout that restarts whenever the work reports progress.
+ * @throws GodwitError TIMEOUT after `afterMs` without progress. The work itself is not cancelled.
+ */
 export function within<T>(
   what: string,
   afterMs: number,
@@ -51,7 +60,7 @@ export function within<T>(
   return Promise.race([work(() => timer.refresh()), late.promise]).finally(() => clearTimeout(timer))
 }
 
-/** Settles as `work` does, or rejects with the signal's reason. The work goes on. */
+/** Settles as `work` does, or rejects with the signal's reason. The work itself is not cancelled. */
 export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   const aborted = Promise.withResolvers<never>()
   const abort = (): void => aborted.reject(signal.reason)
@@ -60,7 +69,7 @@ export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise
   return Promise.race([aborted.promise, work]).finally(() => signal.removeEventListener('abort', abort))
 }
 
-/** A queue: each piece of work begins when the one before has ended, however that was. */
+/** Returns a serial queue: each piece of work begins when the previous one has succeeded or failed. */
 export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve()
   return (work) => {
@@ -70,10 +79,10 @@ export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   }
 }
 
-/** By VM. A merge changes the files of its disks in the same turns (qemu/disks/merging/). */
+/** Serialises the starts of each VM. A merge changes the VM's disk files through the same queue (qemu/disks/merging/). */
 export type Starts = <T>(vm: string, work: () => Promise<T>) => Promise<T>
 
-/** As `turns`, with a queue for each key that has work. */
+/** Like `turns`, but with a separate serial queue for each key. */
 export function turnsByKey<K>(): <T>(key: K, work: () => Promise<T>) => Promise<T> {
   const lasts = new Map<K, Promise<unknown>>()
   return (key, work) => {
@@ -86,7 +95,10 @@ export function turnsByKey<K>(): <T>(key: K, work: () => Promise<T>) => Promise<
   }
 }
 
-/** A queue that runs `width` pieces of work at once. One that takes longer than `turnMs` goes on, but holds up no other. */
+/**
+ * Returns a queue that runs `width` pieces of work at once. Work that takes longer than `turnMs` continues, but frees
+ * its slot.
+ */
 export function pacedTurns(width: number, turnMs: number): <T>(work: () => Promise<T>) => Promise<T> {
   const waiting: (() => void)[] = []
   let running = 0

@@ -1,4 +1,4 @@
-/** What a driver answers to `workOn` (../driver.ts). */
+/** Tracks the progress of a driver's long disk operations, for `workOn` (../driver.ts). */
 import type { DiskWork } from '../../../protocols/disk-work.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 
@@ -9,12 +9,15 @@ type Entry = { readonly vm: VmId; work?: DiskWork }
 export class WorkInProgress {
   readonly #open = new Set<Entry>()
 
-  /** The newest that has reported any progress. */
+  /** Returns the VM's newest operation that has reported any progress. */
   of(vm: VmId): DiskWork | undefined {
     return [...this.#open].findLast((each) => each.vm === vm && each.work !== undefined)?.work
   }
 
-  /** @param subject The id of a VM, or the name of one of its copies, which begins with the id and a dot. */
+  /**
+   * Runs an operation, and records its progress while it lasts.
+   * @param subject The id of a VM, or the name of one of its copies, which begins with the id and a dot.
+   */
   async track<T>(
     subject: string,
     name: DiskWork['name'],

@@ -1,4 +1,7 @@
-/** Reaches into a container that runs, through its namespaces. It needs no agent, and no program in the image. */
+/**
+ * Runs commands in a running container and connects to it, through its namespaces. It needs no agent, and no program in
+ * the image.
+ */
 import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
@@ -21,13 +24,13 @@ import { HOME, idOf } from './runc-config.ts'
 import { textOf } from '../../base/files.ts'
 import { unlessGone } from './groups.ts'
 
-/** Of each stream of a command, as QEMU's agent keeps. */
+/** The output limit for each stream of a command, the same as in QEMU's guest agent. */
 const OUTPUT_BYTES_MAX = 16 * MIB
 
 export const enter = (args: readonly string[], stdio: StdioOptions): ChildProcess =>
   spawn('nsenter', args, { stdio, cwd: '/', detached: true, env: { PATH: searchPath() } })
 
-/** With the user, the variables and the confinement of the container's own command. */
+/** Runs a command in a container, with the user, the environment and the confinement of the container's own command. */
 export async function runIn(
   container: Container,
   { name }: GuestVm,
@@ -41,7 +44,7 @@ export async function runIn(
   child.stdin?.on('error', () => {}).end(input)
   const streams = Promise.all([firstOf(child.stdout), firstOf(child.stderr)])
   await unlessAborted(stopping, once(child, 'close')).catch((error: unknown) => {
-    // A check that hangs is repeated, so they would pile up.
+    // A cancelled command is killed. Health checks are repeated, so hanging checks would otherwise pile up.
     if (child.pid !== undefined && (child.exitCode ?? child.signalCode) === null) killTree(child.pid)
     throw stopping.aborted ? new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` }) : error
   })
@@ -51,7 +54,7 @@ export async function runIn(
     errors.bytes.toString('utf8', 0, 4_096),
   )?.[1]
   const result = { code, output: output.bytes, errors: errors.bytes, isCut: output.isCut || errors.isCut }
-  // A program that is not there ends a command as it does in a shell.
+  // A program that runc cannot start gives exit status 127, as in a shell.
   return code === 255 && refusal
     ? { ...result, code: 127, errors: Buffer.from(`${refusal.replaceAll('\\"', '"')}\n`) }
     : result
@@ -85,7 +88,10 @@ function firstOf(stream: Readable | null): Promise<{ bytes: Buffer; isCut: boole
 
 type Link = { readonly address?: string; readonly addr_info: readonly { readonly local: string }[] }
 
-/** They count as an agent's, because a system may give itself any. */
+/**
+ * Returns the addresses of a container's NICs. They are trusted no more than a guest agent's, because a system
+ * container can give itself any address.
+ */
 export async function addressesIn({ home }: Container, macs: readonly string[]): Promise<GuestAddress[]> {
   const text = await runProgram(['nsenter', `--net=${home}/net`, 'ip', '-json', 'address'], {
     outputBytesMax: MIB,
@@ -98,7 +104,10 @@ export async function addressesIn({ home }: Container, macs: readonly string[]):
   )
 }
 
-/** @throws GodwitError GUEST_UNREACHABLE */
+/**
+ * Connects to a TCP port of a container.
+ * @throws GodwitError GUEST_UNREACHABLE
+ */
 export async function dial(
   container: Container,
   taps: Taps | undefined,
@@ -122,12 +131,18 @@ export async function dial(
   return socket.once('close', () => container.sockets.delete(socket))
 }
 
-/** It must not read what the server sends first. */
+/**
+ * The script that connects and passes the socket to its parent. It pauses the socket, so that it does not consume the
+ * server's greeting.
+ */
 const DIALER = `
 const socket = net.connect(process.argv[2], process.argv[1], () => process.send('', socket)).pause()
 socket.on('error', ({ code }) => process.send(code))`
 
-/** A card of kind user has no route from the host. So a process in its namespace connects, and hands the socket over. */
+/**
+ * Connects through a NIC of kind `user`, to which the host has no route. A process in the container's network namespace
+ * connects, and passes the socket back.
+ */
 function dialInside({ home }: Container, address: string, port: number): Promise<Socket> {
   const child = enter(
     [`--net=${home}/net`, process.execPath, '-e', DIALER, address, String(port)],

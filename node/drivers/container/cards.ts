@@ -1,4 +1,7 @@
-/** The network cards of a container, as steps of its plan (plan.ts). Card N is its ethN, with the addresses that a VM would get. Pure. */
+/**
+ * Builds the steps of a container's plan (plan.ts) that set up its NICs. NIC N is the container's ethN, with the
+ * addresses that a VM would get. The functions are pure.
+ */
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
 import { namespaceDescriptor, tapDescriptor, type Veth } from '../network/taps.ts'
 import { forwardsOf } from '../../vm/forwards.ts'
@@ -12,12 +15,15 @@ import type { BridgePort } from '../network/linux/bridge-ports.ts'
 export type Step = readonly [name: string, ...words: (number | string)[]]
 
 type Nic = VmSpec['nics'][number] & { readonly index: number; readonly mac: string }
-/** The host's end of a card on a bridge. */
+/** The host's end of the veth pair of a bridged NIC. */
 type Port = BridgePort & { readonly name: string }
 export type Card = Nic & { readonly mtu: number; readonly veth?: Veth; readonly port?: Port }
 
 const NET = `${HOME}/net`
-/** slirp4netns copies each packet, so few large ones are faster. They never reach a wire. */
+/**
+ * The MTU of a `user` NIC. slirp4netns copies each packet, so large packets are faster, and they never reach a physical
+ * network.
+ */
 const USER_MTU = 65_520
 
 export const userAddress = (index: number, last = 15): string => `10.0.${2 + index}.${last}`
@@ -36,10 +42,13 @@ export function networkCard(nic: Nic, veth: Veth): Card {
 }
 
 const usesDhcp = ({ address, address6 }: Card): boolean => (address ?? address6) === undefined
-/** The first card has the default route. */
+/** Returns the metric of a NIC's default route, so that the first NIC is preferred. */
 const metricOf = ({ index }: Card): number => 100 * (index + 1)
 
-/** The text of each file, by its path. A system container that uses DHCP runs its own client, and keeps its own resolv.conf. */
+/**
+ * Returns the container's hostname, hosts and resolver files, by path. A system container that uses DHCP runs its own
+ * client, and keeps its own resolv.conf.
+ */
 export function hostFiles(
   name: string,
   cards: readonly Card[],
@@ -52,7 +61,7 @@ export function hostFiles(
     '/etc/hostname': `${name}\n`,
     '/etc/hosts': `127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n${own} ${[name, ...new Set(aliases)].join(' ')}\n`,
     ...(!(isSystem && learnsResolvers(cards)) && { '/etc/resolv.conf': resolversOf(cards) }),
-    // systemd-networkd would drop a fixed address, and ask DHCP.
+    // NICs with a fixed address are marked as unmanaged, or systemd-networkd would drop the address and use DHCP.
     ...(isSystem &&
       fixed.length > 0 && {
         '/run/systemd/network/00-godwit.network': `[Match]\nName=${fixed.join(' ')}\n[Link]\nUnmanaged=yes\n`,
@@ -60,7 +69,10 @@ export function hostFiles(
   }
 }
 
-/** Only a router knows the names of its network, and a resolver takes the first "no such name" that it gets. */
+/**
+ * Returns the text of resolv.conf. If a NIC is on a Godwit network, only routers are listed: they alone know their
+ * network's names, and a resolver accepts the first "no such name".
+ */
 function resolversOf(cards: readonly Card[]): string {
   const routed = cards.filter(({ veth }) => veth !== undefined)
   const servers = (routed.length > 0 ? routed : cards).flatMap(({ nameServers = [] }) => nameServers)
@@ -71,7 +83,10 @@ function resolversOf(cards: readonly Card[]): string {
 
 const learnsResolvers = (cards: readonly Card[]): boolean => cards.some(usesDhcp) && resolversOf(cards) === ''
 
-/** The supervisor keeps each router's namespace, and a file with the card's name, where network/linux/lost-holder.ts looks. */
+/**
+ * Returns steps that make the supervisor keep each router's namespace and a file with the NIC's name open, on the
+ * descriptors where network/linux/lost-holder.ts looks.
+ */
 export const routerSteps = (cards: readonly Card[]): Step[] =>
   cards.flatMap(({ index, veth }): Step[] =>
     veth === undefined
@@ -89,7 +104,7 @@ export function cardSteps(name: string, cards: readonly Card[], isSystem: boolea
   return [
     ...cards.flatMap((card) => deviceSteps(name, card)),
     ['file', 'cards', ['link set lo up', ...cards.flatMap(addressLines), ''].join('\n')],
-    // A system may take its cards down when it reboots.
+    // A system container's NICs are configured at each boot, because it may take them down when it reboots.
     [isSystem ? 'at-boot' : 'run', ...batch],
     ...dynamic.flatMap((card, at) => dhcpSteps(name, card, at === 0 && learnsResolvers(cards))),
   ]
@@ -132,7 +147,10 @@ function deviceSteps(name: string, card: Card): Step[] {
   ]
 }
 
-/** The port goes up last, so no frame reaches another VLAN. A bridge takes the lowest address of its ports, so this one is high. */
+/**
+ * Returns the steps that attach a NIC to a bridge. The port goes up last, so that no frame reaches another VLAN. It
+ * gets a high MAC address, because a bridge adopts the lowest address of its ports.
+ */
 function bridgeSteps({ index, mac, mtu }: Card, { bridge, name, vlans }: Port): Step[] {
   const inner = ['peer', 'name', `eth${index}`, 'netns', NET]
   const outer = [name, 'address', `fe${mac.slice(2)}`, 'mtu', mtu, 'master', bridge]
@@ -160,7 +178,10 @@ function addressLines(card: Card): string[] {
   ]
 }
 
-/** The DHCP client runs as the container's root, which has no rights on the host. The start waits 5 s for a lease; then the client goes on asking. */
+/**
+ * Returns the steps that start a DHCP client. The client runs as the container's root, which has no rights on the host.
+ * The start waits 5 s for a lease; then the client goes on asking.
+ */
 function dhcpSteps(name: string, card: Card, setsResolvers: boolean): Step[] {
   const path = `${HOME}/dhcp${card.index}`
   const resolvers = `{ [ -z "$domain" ] || echo "search $domain"; for each in $dns; do echo "nameserver $each"; done; }`

@@ -1,5 +1,6 @@
 /**
- * One container that runs. Its supervisor's folder has its mounts, its namespaces and a pipe for orders; its storage daemon has QMP.
+ * Controls one running container. The supervisor's folder has the container's mounts, its namespaces and a pipe for
+ * commands. The storage daemon is reached through QMP.
  *
  * Invariant: outside a hold (hold.ts) its processes are frozen only while it is reported as paused.
  */
@@ -32,9 +33,9 @@ import { checkRoom, isFull } from './room.ts'
 import { bundleOf, HOME } from './runc-config.ts'
 import { runProgram } from '../../base/program.ts'
 
-/** For the supervisor to carry out a kill or a reset. A kill writes out what the container has cached. */
+/** The time that the supervisor gets for a kill or a reset. A kill flushes the container's cached writes. */
 const ORDER_MS = 20_000
-/** A copy may leave gigabytes in the cache of a slow disk. */
+/** The timeout of a sync. `vm cp` may leave gigabytes in the cache of a slow disk. */
 const SYNC_MS = 1_800_000
 const SECTOR_BYTES = 512
 
@@ -44,7 +45,7 @@ type Terms = {
   readonly folder: MachineFolder
   readonly record: MachineRecord
   readonly processes: Processes
-  /** On the file system that has its disks. */
+  /** A folder on the file system that holds the container's disks, for checking free space. */
   readonly disksFolder: string
   readonly onChange: (machine: Machine) => void
 }
@@ -53,20 +54,23 @@ export class Container {
   readonly process: GuestProcess
   readonly home: string
   readonly pid: number
-  /** Connections to it, which would hang after its end. */
+  /** The open connections to the container. They are closed when it ends, because they would otherwise hang. */
   readonly sockets = new Set<Socket>()
-  /** Why this peer has ended it. */
+  /** Why this peer has killed the container, if it has. */
   fault: string | undefined
   readonly #terms: Terms
   readonly #groups: readonly string[]
   readonly #slots: readonly number[]
-  /** Of the disks that it writes to. */
+  /** The mount points of the container's writable disks. */
   readonly #mounts: readonly string[]
   readonly #served: ServedDisks
   readonly #inTurn = turns()
   #paused: 'operator' | 'disk-full' | undefined
   #isEnding = false
-  /** A capture of an earlier process of this peer may have left its copies in the daemon. */
+  /**
+   * Whether the storage daemon has been cleaned up. A capture by an earlier process of this peer may have left its
+   * copies there.
+   */
   #isReleased = false
   #user: string | undefined
   #preempt: Preempt | undefined
@@ -147,7 +151,7 @@ export class Container {
     await this.#inTurn(() => this.#setPaused(undefined))
   }
 
-  /** Its command starts again; mounts and cards stay. */
+  /** Restarts the container's command, and keeps its mounts and NICs. */
   reset(): Promise<void> {
     const { name } = this.#terms.record
     return this.#inTurn(async () => {
@@ -167,7 +171,8 @@ export class Container {
       await this.#setPaused(undefined)
       this.#isEnding = true
     })
-    // One that an earlier process of this peer has started may not take orders yet.
+    // The order is retried, because a supervisor that an earlier process of this peer has started may not accept orders
+    // yet.
     let isSent = false
     await waitFor(`the shutdown of ${this.#terms.record.name}`, graceMs, async () => {
       isSent ||= await this.#order('stop')
@@ -175,7 +180,7 @@ export class Container {
     }).finally(() => (this.#isEnding = false))
   }
 
-  /** The supervisor unmounts the disks, and is killed itself only if that hangs. */
+  /** Kills the container's processes. The supervisor then unmounts the disks, and is killed itself only if that hangs. */
   async kill(): Promise<void> {
     this.#isEnding = true
     const isSent = await this.#order('kill')
@@ -197,12 +202,12 @@ export class Container {
     return !(await isAlive(this.#terms.processes.guest))
   }
 
-  /** Its first process, by the supervisor's ids. */
+  /** Returns the pid of the container's first process, in the supervisor's PID namespace. */
   #init(): string {
     return textOf(join(this.home, 'started'), 'utf8')
   }
 
-  /** Its files as the first container or a sidecar sees them, and its user. */
+  /** Returns the root folder and the user of the main container or of a sidecar. */
   memberNamed(sidecar: string | undefined): { root: string; user: { uid: number; gid: number } } {
     const bundle = join(this.home, bundleOf(sidecar))
     const root = `/proc/${this.pid}/root/proc/${Number(textOf(join(bundle, 'init')))}/root`
@@ -235,7 +240,7 @@ export class Container {
     }
   }
 
-  /** Undefined when it has ended. */
+  /** Gives a capture access to the container's disks, or returns undefined if the container has ended. */
   async accessDisks(): Promise<RunningGuest | undefined> {
     const { folder, record } = this.#terms
     const { name } = record
@@ -243,7 +248,7 @@ export class Container {
     const qmp = await this.#inTurn(async () => this.process.qmp)
     if (qmp === undefined && (await this.#hasEnded())) return undefined
     if (qmp === undefined) throw qemuFailure(name, 'its storage daemon does not answer')
-    // The capture does that itself.
+    // The capture itself releases what earlier captures have left.
     this.#isReleased = true
     return {
       qmp,

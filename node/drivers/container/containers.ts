@@ -1,7 +1,9 @@
 /**
- * The containers of this host, as `Guests` of node/drivers/guests.ts with promises. Each has a keeper and a machine folder, as a guest of QEMU.
+ * Manages the containers of this host, with a promise-based form of `Guests` (node/drivers/guests.ts). Like a QEMU
+ * guest, each container has a keeper and a machine folder.
  *
- * Invariant: `exited` is sent only when no process is left in its control groups, and the keeper's lock allows no second start before.
+ * Invariant: `exited` is sent only when no process is left in the container's control groups, and the keeper's lock
+ * allows no second start before.
  */
 import { readdir, rm } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -37,7 +39,7 @@ export class Containers {
   readonly #terms: Terms
   readonly #running = new Map<VmId, { readonly container: Container; readonly reported: Promise<void> }>()
   readonly #starting = new Set<VmId>()
-  /** Those whose disks are mounted for a copy. They are never reported. */
+  /** The stopped containers whose disks are mounted for `vm cp`. They are never reported as running. */
   readonly #idle = new Map<VmId, Container>()
   readonly #inTurn = turnsByKey<VmId>()
   #isClosed = false
@@ -64,7 +66,7 @@ export class Containers {
     if (this.#running.has(vm)) return
     const folder = this.folderOf(vm)
     const record = await readRecord(folder)
-    // The keeper holds the lock before it writes the processes down.
+    // A start may be in progress, because the keeper takes the lock before it records its process ids.
     if (record !== undefined)
       await waitFor(
         `the start of ${record.name}`,
@@ -72,7 +74,7 @@ export class Containers {
         async () => (await readProcesses(folder)) !== undefined || revokePermit(folder, 0),
       )
     const processes = await readProcesses(folder)
-    // The copy has ended with the peer that made it.
+    // Disks that were mounted for `vm cp` are unmounted, because that copy ended with the peer's previous process.
     if (record?.isIdle) return this.#endIdle(record, processes && this.#open(record, processes))
     if (processes === undefined || !(await isAlive(processes.guest))) {
       if (record !== undefined && !(await this.#reportExit(record)))
@@ -96,7 +98,10 @@ export class Containers {
     })
   }
 
-  /** Mounts the disks of one that is off. @returns It, and what unmounts them. */
+  /**
+   * Mounts the disks of a stopped container.
+   * @returns The container, and the function that unmounts its disks.
+   */
   mount(machine: QemuMachine): Promise<{ container: Container; unmount: () => Promise<void> }> {
     const { vm } = machine
     return this.#inTurn(vm, async () => {
@@ -132,9 +137,9 @@ export class Containers {
       this.#terms.send({ kind: 'changed', machine }),
     )
     const reported = container.process.ended.then(async () => {
-      // The start of a short command is answered before its end is reported.
+      // Yielding here ensures that the start of a short-lived command is answered before its exit is reported.
       await nextTurn()
-      // One whose processes hang in the kernel counts as running. Each attempt waits for them.
+      // A container whose processes hang in the kernel still counts as running. Each attempt waits for those processes.
       while (!this.#isClosed) if (await this.#reportExit(record, container.fault)) return
     })
     this.#running.set(record.vm, { container, reported })
@@ -145,7 +150,8 @@ export class Containers {
   async #reportExit(record: MachineRecord, fault?: string): Promise<boolean> {
     const { epoch, vm } = record
     const folder = this.folderOf(vm)
-    // The keeper writes the status before it lets go of the lock.
+    // Waiting for the lock ensures that the exit status is there, because the keeper writes it before releasing the
+    // lock.
     await revokePermit(folder, LOCK_SECONDS).catch(() => {})
     const end = endOf(await readExit(folder), await messages(folder), fault)
     if (!(await clearAway(folder, record))) return false
@@ -154,12 +160,12 @@ export class Containers {
     return true
   }
 
-  /** After a start in progress has ended. */
+  /** Returns a VM's container, after waiting for any start in progress. */
   find(vm: VmId): Promise<Container | undefined> {
     return this.#inTurn(vm, async () => this.#running.get(vm)?.container ?? this.#idle.get(vm))
   }
 
-  /** Without `graceMs` it is killed. */
+  /** Shuts a container down within `graceMs`, or kills it if `graceMs` is undefined. */
   async end(vm: VmId, graceMs?: number): Promise<void> {
     const container = await this.find(vm)
     const reported = this.#running.get(vm)?.reported
@@ -191,7 +197,10 @@ export class Containers {
 
 type End = Pick<Extract<MachineEvent, { kind: 'exited' }>, 'detail' | 'why'>
 
-/** @param status There is none when the keeper was killed, or could not write it. */
+/**
+ * Determines why a container has ended.
+ * @param status The exit status. Undefined if the keeper was killed, or could not write it.
+ */
 function endOf(status: number | undefined, lines: readonly string[], fault: string | undefined): End {
   const detail = fault ?? (status === FAILED ? lines.at(-1)?.slice(0, WHY_CHARS_MAX) : undefined)
   if (detail !== undefined) return { why: 'crashed', detail }

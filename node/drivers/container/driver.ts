@@ -1,6 +1,7 @@
 /**
- * runc as a driver (node/drivers/driver.ts), on the disks of QEMU's driver. In the data folder it has `containers/`, with a machine folder
- * for each. The rest of this folder is loaded when the host has a container, or starts one.
+ * The runc driver (node/drivers/driver.ts), which uses the disks of the QEMU driver. Each container has a machine
+ * folder under `containers/` in the data folder. The other modules of this folder are loaded only when the host has a
+ * container, or starts one.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
@@ -26,7 +27,7 @@ import type { SettingsStores } from './settings.ts'
 
 type Options = {
   readonly folder: string
-  /** Of the host, which containers may mount. */
+  /** The host's folders that containers may mount, by name. */
   readonly folders?: Readonly<Record<string, string>>
   readonly stores: SettingsStores
   readonly taps?: Taps
@@ -34,7 +35,7 @@ type Options = {
 }
 
 export type ContainerDriver = Driver<DiskFile> & {
-  /** For the captures of the shared disks. */
+  /** Gives the QEMU driver, which manages the disks, access to a running container for captures. */
   runningGuest(vm: VmId): Promise<RunningGuest | undefined>
   close(): Promise<void>
 }

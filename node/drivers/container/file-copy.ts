@@ -1,8 +1,8 @@
 /**
- * The host's end of `vm cp`: its own tar works on the container's files, so the image needs none.
+ * The host's end of `vm cp`: the host's tar works on the container's files, so the image needs none.
  *
- * Invariant: tar has the rights of the container's root, and sees of the host only /usr. So no link that the container makes meanwhile leads
- * anywhere else.
+ * Invariant: tar has the rights of the container's root, and sees only /usr of the host. So a link that the container
+ * creates meanwhile cannot lead to other files of the host.
  */
 import { once } from 'node:events'
 import { lstat, readFile, readlink, statfs } from 'node:fs/promises'
@@ -14,17 +14,20 @@ import type { FileCopy } from '../guest-port.ts'
 import { enter } from './access.ts'
 import type { Container } from './container.ts'
 
-/** Without a byte in either direction. A container that is off cannot start meanwhile. */
+/**
+ * A copy fails after this long without data in either direction, because a stopped container cannot start during the
+ * copy.
+ */
 const SILENT_MS = 120_000
-/** To delete what has arrived of a copy that was cancelled. */
+/** The time that a cancelled copy gets to delete its partial files before it is killed. */
 const CLEAN_UP_MS = 30_000
 const TMPFS = 0x01021994
 const OVERRIDES = '+dac_override,+fowner'
 
 /**
- * The stream ends only when all is on disk.
+ * Starts tar on the container's files, and returns its stream. The stream ends only when all data is on disk.
  *
- * @param finish Of a container that is off: runs after tar, also after a failure.
+ * @param finish Given for a stopped container. It runs after tar, even after a failure.
  */
 export async function copyFiles(
   container: Container,
@@ -55,7 +58,7 @@ export async function copyFiles(
     try {
       process.kill(-tar.pid, signal)
     } catch {
-      // All of its processes have ended.
+      // The process group has already ended.
     }
     killing ??= setTimeout(() => kill('SIGKILL'), CLEAN_UP_MS)
   }
@@ -64,7 +67,7 @@ export async function copyFiles(
     read: () => void tar.stdout?.resume(),
     write(part: Buffer, _, written) {
       silence.refresh()
-      // The status of tar has the reason.
+      // A write error is ignored here, because tar's exit reports the cause.
       tar.stdin?.write(part, () => written())
     },
     final(ended) {
@@ -88,7 +91,7 @@ export async function copyFiles(
     clearTimeout(killing)
     clearTimeout(silence)
     try {
-      // Status 1: a file has changed while it was read.
+      // When packing, tar's status 1 is accepted. It means that a file changed while it was read.
       if (status !== 0 && (status !== 1 || order.entry !== undefined || !said.startsWith('/bin/tar')))
         throw failure(whyIn(said, order, isOff))
       if (order.entry !== undefined) await container.sync()
@@ -103,7 +106,10 @@ export async function copyFiles(
   return stream
 }
 
-/** As `docker cp`: into a folder that exists, and else under the name of the path. */
+/**
+ * Returns the command that packs or unpacks the files. As with `docker cp`, files go into the path if it is an existing
+ * folder, and otherwise take its name.
+ */
 async function commandOf(
   root: string,
   { entry, keepsOwners, path }: FileCopy,
@@ -156,7 +162,7 @@ async function mountsOf(root: string): Promise<string[]> {
   return lines.map((line) => (line.split(' ')[4] ?? '').replaceAll(/\\(\d{3})/g, unescaped))
 }
 
-/** Follows links as the container would. */
+/** Resolves a path below `root`, and follows symbolic links as the container would. */
 async function resolveInside(
   root: string,
   path: string,
@@ -177,7 +183,7 @@ async function resolveInside(
 }
 
 function whyIn(said: string, { vm }: FileCopy, isOff: boolean): string {
-  // The shell begins in a folder outside of its root, and says so.
+  // The shell's getcwd() warning is skipped. It appears because the shell starts in a folder outside its root.
   const first = said.split('\n').find((each) => !each.includes('getcwd()')) ?? ''
   const line = printable(first.trim().replace(/^(\/bin\/)?tar: /, ''), 300)
   if (/No space left|Wrote only/.test(line)) return `its disk is full, and no file was replaced: ${line}`

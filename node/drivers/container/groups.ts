@@ -1,8 +1,9 @@
 /**
  * The control groups that runc makes for a container: one in version 2, or one in each hierarchy of version 1.
  *
- * In version 2 it lies at the root. Below the peer's unit it could have limits only if that unit's own group stayed empty, and systemd
- * could then not start the peer again. In version 1 they lie below the peer's groups.
+ * In cgroup v2 the container's group is at the root. Below the peer's unit it could have limits only if that unit's own
+ * group stayed empty, and systemd could then not start the peer again. In cgroup v1 the groups are below the peer's
+ * groups.
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,24 +13,30 @@ import { ownGroups, removeGroup } from '../common/control-group.ts'
 import { poll } from '../common/waits.ts'
 
 const ROOT = '/sys/fs/cgroup'
-/** Version 2 beside version 1. */
+/** The mount point of cgroup v2 on a hybrid host, which also has v1. */
 export const HYBRID = `${ROOT}/unified`
-/** A process freezes when its write to a disk has ended. */
+/** The timeout for freezing. A process freezes only after its current disk write has ended. */
 const FREEZE_MS = 20_000
 
-/** A tenth of the weight of a slice of systemd. */
+/** A container's CPU weight, which is a tenth of a systemd slice's. */
 const CPU_SHARES = 256
 
 export type Groups = {
-  /** As runc takes it. */
+  /** The cgroup's path in the form that runc expects. */
   readonly path: string
   readonly folders: string[]
-  /** Also beside version 1, where it has no limits. */
+  /** Whether the container has a v2 cgroup. That includes hybrid hosts, where the v2 cgroup has no limits. */
   readonly hasV2: boolean
   readonly countsSwap: boolean
-  /** Its weight against other groups. At the root, it would otherwise weigh as much as the peer with all VMs and services. */
+  /**
+   * The container's CPU weight. A cgroup at the root would otherwise weigh as much as the peer with all VMs and
+   * services.
+   */
   readonly cpuShares?: number
-  /** The peer's group in HYBRID. runc always begins at the root there, so it is shown this group as the root. */
+  /**
+   * The peer's own cgroup in HYBRID. runc always starts from the root of that hierarchy, so this cgroup is presented to
+   * it as the root.
+   */
   readonly hybrid?: string | undefined
 }
 
@@ -63,13 +70,13 @@ const fileIn = (folders: readonly string[], name: string): string | undefined =>
 const textIn = (folders: readonly string[], name: string): string =>
   textOf(fileIn(folders, name) ?? '', 'utf8')
 
-/** Version 2 comes first, because a process that it has frozen can still be killed. */
+/** The freezer files of both cgroup versions. v2 is preferred, because a process that it has frozen can still be killed. */
 const FREEZERS = [
   { name: 'cgroup.freeze', on: '1', off: '0', state: 'cgroup.events', frozen: 'frozen 1' },
   { name: 'freezer.state', on: 'FROZEN', off: 'THAWED', state: 'freezer.state', frozen: 'FROZEN' },
 ] as const
 
-/** Undefined while the container has no groups: between two boots, and at its end. */
+/** Returns the container's freezer, or undefined while it has no cgroups, as between two boots and at its end. */
 export const freezerOf = (
   folders: readonly string[],
 ): ((typeof FREEZERS)[number] & { path: string }) | undefined =>
@@ -82,7 +89,7 @@ export function isFrozen(folders: readonly string[]): boolean {
   return freezer !== undefined && textIn(folders, freezer.state).includes(freezer.frozen)
 }
 
-/** @returns Whether all its processes stand still. Otherwise all go on. */
+/** Freezes the container, and returns whether all its processes are frozen. After a failure all are thawed. */
 export async function freeze(folders: readonly string[]): Promise<boolean> {
   const freezer = freezerOf(folders)
   if (freezer === undefined) return false
@@ -98,7 +105,7 @@ export function thaw(folders: readonly string[]): void {
   if (freezer !== undefined) unlessGone(() => writeFileSync(freezer.path, freezer.off))
 }
 
-/** @returns Whether any process was left in them. */
+/** Kills all processes in the cgroups, and returns whether there were any. */
 export function killGroups(folders: readonly string[]): boolean {
   const pids = new Set(
     folders.flatMap(treeOf).flatMap((folder) => textIn([folder], 'cgroup.procs').match(/^[1-9]\d*/gm) ?? []),
@@ -108,19 +115,19 @@ export function killGroups(folders: readonly string[]): boolean {
   return pids.size > 0
 }
 
-/** runc removes them, unless its supervisor was killed. */
+/** Removes a container's cgroups. Normally runc has done that, unless the supervisor was killed. */
 export async function removeGroups(folders: readonly string[]): Promise<void> {
   for (const folder of folders.flatMap(treeOf)) await removeGroup(folder)
 }
 
-/** The innermost first. A system makes groups of its own. */
+/** Lists a cgroup and its descendants, innermost first. A system container creates cgroups of its own. */
 function treeOf(folder: string): string[] {
   const entries = unlessGone(() => readdirSync(folder, { withFileTypes: true }))
   if (entries === undefined) return []
   return [...entries.flatMap((each) => (each.isDirectory() ? treeOf(join(folder, each.name)) : [])), folder]
 }
 
-/** Groups and processes vanish at any moment. */
+/** Runs `work`, and returns undefined if it throws, because cgroups and processes can vanish at any moment. */
 export function unlessGone<T>(work: () => T): T | undefined {
   try {
     return work()
@@ -129,7 +136,10 @@ export function unlessGone<T>(work: () => T): T | undefined {
   }
 }
 
-/** Memory is without the cache that Linux would drop first. */
+/**
+ * Returns the CPU time and memory of a container. The memory excludes the inactive file cache, which Linux would drop
+ * first.
+ */
 export function usageIn(folders: readonly string[]): Pick<ProcessUsage, 'cpuSeconds' | 'memoryBytes'> {
   const number = (name: string, pattern = /(\d+)/): number =>
     Number(pattern.exec(textIn(folders, name))?.[1] ?? 0)

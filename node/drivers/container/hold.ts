@@ -1,8 +1,10 @@
 /**
- * Holds a container while the moment of a snapshot is fixed: its processes are frozen, and all that they have written is on its disks.
- * The file systems themselves are not frozen: a process that waits for one cannot be killed, and the freeze outlives every mount.
+ * Holds a container still while a snapshot is taken: its processes are frozen, and all their writes are flushed to its
+ * disks. The file systems themselves are not frozen, because a process that waits for a frozen file system cannot be
+ * killed, and the freeze outlives every mount.
  *
- * Invariant: the container goes on, whatever becomes of this process. A guard in a session of its own thaws it when its pipe closes.
+ * Invariant: the container resumes, whatever happens to this process. A guard process in its own session thaws the
+ * container when the guard's pipe closes.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -14,7 +16,7 @@ import type { Turn } from '../qemu/disks/captures/capture-turns.ts'
 import { meet } from '../qemu/hold.ts'
 import { freeze, freezerOf, isFrozen } from './groups.ts'
 
-/** After this the guard thaws the container of a peer that hangs. */
+/** The time after which the guard thaws the container even if the peer hangs. */
 const GUARD_S = 90
 const GUARD = `trap '' TERM; timeout -s KILL ${GUARD_S} cat; echo "$1" >"$2"`
 
@@ -38,7 +40,7 @@ export async function hold(
         (error: Error) => `sync has failed: ${error.message}`,
       ),
     )
-  // Most is written while it still runs.
+  // The first sync flushes most data while the container is still running.
   await sync()
   const thaw = isPaused ? undefined : await startGuard(groups)
   try {

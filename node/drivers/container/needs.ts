@@ -20,10 +20,13 @@ const PROGRAMS = {
 
 export const searchPath = (): string => `${process.env['PATH']}:/usr/sbin:/sbin`
 
-/** With the remedy. Undefined when nothing is missing, also for these cards. */
+/**
+ * Returns why this host cannot run a container with these NICs, and how to fix that. Returns undefined if nothing is
+ * missing.
+ */
 export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
   if (process.getuid?.() !== 0) return 'containers need a peer that runs as root, or `isolation: vm`'
-  // From this version on an overlay takes layers with mapped owners.
+  // Linux 5.19 is the first version whose overlayfs accepts idmapped layers.
   const [major = 0, minor = 0] = release()
     .split('.')
     .map((part) => Number.parseInt(part))
@@ -53,7 +56,10 @@ export function whyNoContainers(nics: VmSpec['nics'] = []): string | undefined {
 
 let fuse: { readonly of: string | undefined; readonly has: boolean } | undefined
 
-/** Asked once for each version of the program. One that does not answer fails at a start, with its reason. */
+/**
+ * Returns whether qemu-storage-daemon supports FUSE, and caches that for each version of the program. A program that
+ * does not answer passes, so that the start fails with the real reason.
+ */
 function hasFuseExport(): boolean {
   const of = identityOf('qemu-storage-daemon')
   if (fuse === undefined || fuse.of !== of) {

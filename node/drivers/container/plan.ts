@@ -1,4 +1,7 @@
-/** The steps by which supervisor.pl and mounts.pl make a container. Relative paths are in HOME. Pure. */
+/**
+ * Builds the plan, the list of steps by which supervisor.pl and mounts.pl create a container. Relative paths are in
+ * HOME. The functions are pure.
+ */
 import { hash } from 'node:crypto'
 import { basename } from 'node:path'
 import { type Member, type Mount, mountsOf } from '../../vm/container-members.ts'
@@ -14,24 +17,27 @@ import { type Groups, HYBRID } from './groups.ts'
 import { bindText, bundleOf, HOME, idOf, IDS, runcConfig, sharedLimits } from './runc-config.ts'
 import { readHostFolder } from '../../vm/container-folders.ts'
 
-/** `emptying`: as in qemu/disks/folder/emptying.ts. */
+/**
+ * A container or sidecar with its command. `emptying` is the token that requests the deletion of its written files
+ * (qemu/disks/folder/emptying.ts).
+ */
 export type Planned = Member & { readonly command: ContainerProcess; readonly emptying: string }
 
 type Terms = {
   readonly folder: MachineFolder
-  /** The first, then its sidecars. */
+  /** The main container, followed by its sidecars. */
   readonly members: readonly Planned[]
   readonly cards: readonly Card[]
   readonly groups: Groups
-  /** Of the host's configuration. */
+  /** The folders that the host's configuration offers to containers. */
   readonly folders: Readonly<Record<string, string>>
-  /** For `vm cp`: no command runs, and all its own mounts can be written. */
+  /** Whether the container is only mounted for `vm cp`. No command then runs, and all its own mounts are writable. */
   readonly isIdle: boolean
-  /** As Node names it. */
+  /** The host's architecture, as `process.arch` names it. */
   readonly arch: string
 }
 
-/** Their numbers on x64 and on arm64. */
+/** The numbers of the system calls that the Perl scripts use, on x64 and on arm64. */
 const SYSTEM_CALLS = {
   dup3: [292, 24],
   fsync: [74, 82],
@@ -54,7 +60,8 @@ export function planOf(machine: QemuMachine, terms: Terms): Step[] {
   const { name, spec, vm } = machine
   const isSystem = members[0]?.command.system === true
   const sidecars = members.flatMap(({ sidecar }) => sidecar ?? [])
-  // The network answers with a name only while the VM is healthy, which its members may need each other for.
+  // Sidecar and service names go into /etc/hosts. The network's DNS resolves them only while the VM is healthy, and its
+  // containers may need each other to become healthy.
   const aliases = sidecars.length === 0 ? [] : [...sidecars, ...(spec.services ?? [])].flatMap(spellingsOf)
   const etc = hostFiles(name, cards, isSystem, aliases)
   const markOf = (slot: number): string => folder.file(`formatting${slot}`)
@@ -76,7 +83,7 @@ export function planOf(machine: QemuMachine, terms: Terms): Step[] {
     ...routerSteps(cards),
     ['proc'],
     ...slotted(spec).map(({ slot }): Step => ['file', `export${slot}`, '']),
-    // It starts while the cards are made.
+    // The storage daemon starts in the background while the NICs are set up.
     ['helper', 'storage daemon', ...daemonOf(machine, folder)],
     ['namespaces', IDS.size],
     ...Object.entries(etc).map(([path, text]): Step => ['etc', basename(path), text]),
@@ -97,7 +104,10 @@ export function planOf(machine: QemuMachine, terms: Terms): Step[] {
   ]
 }
 
-/** @param etc Paths of the files that the host writes. */
+/**
+ * Returns the steps for the main container or for one sidecar.
+ * @param etc The paths of the files that the host writes.
+ */
 function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string[], terms: Terms): Step[] {
   const { command, emptying, sidecar, slot } = member
   const [id, bundle] = [idOf(sidecar), bundleOf(sidecar)]
@@ -110,7 +120,8 @@ function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string
     .map((path) => ({ path, source: `etc/${basename(path)}` }))
   const groups =
     terms.members.length === 1 ? terms.groups : { ...terms.groups, path: `${terms.groups.path}/${id}` }
-  // runc looks for the program also if it starts none.
+  // An idle container gets a program that always exists, because runc looks for the program even if it does not start
+  // it.
   const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
   const isWhole = command.system && renamesFolders(machine.spec)
   const names = ofHost.filter(({ path }) => command.system && /^\/etc\/host(s|name)$/.test(path))
@@ -180,7 +191,10 @@ const groupSteps = ({ folders, hybrid, path }: Groups): Step[] =>
         ['groups', ...folders, `${HYBRID}/${path}`],
       ]
 
-/** Its nodes have the names that they have in QEMU, so captures cannot tell the two apart. It writes its process id when it is ready. */
+/**
+ * Returns the storage daemon's command line. Its block nodes have the same names as in QEMU, so captures work alike for
+ * both. It writes its pid file when it is ready.
+ */
 const daemonOf = ({ disks, spec }: QemuMachine, folder: MachineFolder): string[] => [
   'qemu-storage-daemon',
   `--pidfile=${HOME}/daemon`,

@@ -1,11 +1,14 @@
-/** QEMU repeats a write that has met a full disk, and a loop device cannot. So containers are paused before their host's disk is full. */
+/**
+ * Decides when the host's disk is too full for containers. QEMU can retry a write that has met a full disk, but a loop
+ * device cannot, so containers are paused earlier.
+ */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import { freeBytes } from '../common/host-files.ts'
 
-/** About what a container writes between two checks. */
+/** Containers are paused below this much free space, which is about what a container writes between two checks. */
 const PAUSE_BYTES = 128 * MIB
-/** More, so that it does not pause again at once. */
+/** Resuming needs more free space than pausing, so that a container is not paused again at once. */
 const RESUME_BYTES = 2 * PAUSE_BYTES
 
 export const isFull = async (folder: string, wasFull = false): Promise<boolean> =>

@@ -1,25 +1,31 @@
-/** The config.json of a container, which says what confines it. docs/guides/containers.md describes the same. Pure. */
+/**
+ * Builds a container's config.json for runc, which defines its confinement. docs/guides/containers.md describes the
+ * same settings. The functions are pure.
+ */
 import type { ContainerProcess } from '../../vm/container-process.ts'
 import { MIB } from '../../vm/disk-slots.ts'
 import type { MachineConfig } from '../guests.ts'
 import type { Groups } from './groups.ts'
 import { seccompOf } from './seccomp.ts'
 
-/** Empty on the host. Each supervisor mounts a tmpfs there, which the container's root can reach, unlike the data folder. */
+/**
+ * The supervisor's working folder, which is empty on the host. Each supervisor mounts a tmpfs there, because the
+ * container's root user cannot reach the data folder.
+ */
 export const HOME = '/run/godwit-container'
 
 /** The host's user and group ids for containers: above those that useradd and Incus give out, and below those of QEMU. */
 export const IDS = { first: 0x4000_0000, size: 2 ** 18, ranges: 2_048 }
 
-/** Processes and threads, for each CPU. A host may have only 32,768 ids. */
+/** The limit of processes and threads for each CPU of a container. A host may have only 32,768 pids. */
 const TASKS_PER_CPU = 2_048
 const CPU_PERIOD_US = 100_000
-/** What runc makes of the shares in groups.ts. */
+/** The cgroup v2 weight into which runc converts CPU_SHARES of groups.ts. */
 const CPU_WEIGHT = 10
-/** A host without memory loses a process of a container before a storage daemon or its peer. */
+/** With this score the OOM killer picks a container's process before a storage daemon or the peer. */
 const OOM_SCORE = 200
 
-/** They count only inside its user namespace. */
+/** The capabilities of a container. They apply only inside its user namespace. */
 const CAPABILITIES =
   'CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT'
 const OF_SYSTEMS =
@@ -30,12 +36,18 @@ const MASKED = ['acpi', 'kcore', 'keys', 'latency_stats', 'sched_debug', 'scsi',
 )
 const READ_ONLY = ['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map((name) => `/proc/${name}`)
 
-/** The name of a member for runc, and its folder in HOME. The first has the names that it has had without sidecars. */
+/**
+ * Returns the runc id of the main container or of a sidecar, and `bundleOf` returns its folder in HOME. The main
+ * container's names are the same with and without sidecars.
+ */
 export const idOf = (sidecar: string | undefined): string =>
   sidecar === undefined ? 'it' : `with-${sidecar}`
 export const bundleOf = (sidecar: string | undefined): string => (sidecar === undefined ? '.' : idOf(sidecar))
 
-/** `source`: in HOME; without it a tmpfs. runc resolves the links in `path` inside the container's root. */
+/**
+ * A mount in a container. `source` is relative to HOME, and without it the mount is a tmpfs. runc resolves the links in
+ * `path` inside the container's root.
+ */
 export type Bind = { readonly path: string; readonly source?: string | undefined }
 
 export const bindText = ({ path, source }: Bind): object =>
@@ -52,7 +64,7 @@ export function runcConfig(
   const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
     .split(' ')
     .map((each) => `CAP_${each}`)
-  // The supervisor puts in the range that it has found free.
+  // The supervisor replaces -1 with the start of the free id range that it has claimed.
   const ids = [{ containerID: 0, hostID: -1, size: IDS.size }]
   const limit = spec.memoryMiB * MIB
   return {
@@ -82,7 +94,7 @@ export function runcConfig(
       gidMappings: ids,
       cgroupsPath: groups.path,
       resources: {
-        // runc adds null, zero, full, random, urandom, tty and the terminals.
+        // All devices are denied here. runc itself allows null, zero, full, random, urandom, tty and the terminals.
         devices: [{ allow: false, access: 'rwm' }],
         memory: { limit, ...(groups.countsSwap && { swap: limit }) },
         cpu: { quota: spec.cpus * CPU_PERIOD_US, period: CPU_PERIOD_US, shares: groups.cpuShares },
@@ -93,13 +105,17 @@ export function runcConfig(
         'net.ipv4.ping_group_range': `0 ${IDS.size - 1}`,
       },
       seccomp: seccompOf(system),
-      // A system could unmount them. Their files belong to the host's root, and that protects them in both kinds.
+      // A system container gets no masked paths, because it could unmount the masks. In any container those files are
+      // protected because the host's root owns them.
       ...(!system && { maskedPaths: [...MASKED, '/sys/firmware'], readonlyPaths: READ_ONLY }),
     },
   }
 }
 
-/** With sidecars each member has a group below that of the VM. These files give that one the same limits, in either version. */
+/**
+ * Returns the cgroup files and values, for v1 and v2, that limit the VM as a whole. With sidecars, each container has
+ * its own cgroup below the VM's.
+ */
 export function sharedLimits({ cpus, memoryMiB }: MachineConfig['spec']): (number | string)[] {
   const [bytes, quota] = [memoryMiB * MIB, cpus * CPU_PERIOD_US]
   return Object.entries({
@@ -122,7 +138,10 @@ const mount = (destination: string, type: string, options: string, source = type
   options: options.split(','),
 })
 
-/** Parallel queries of PostgreSQL need a large /dev/shm. What is in it counts as the container's memory. */
+/**
+ * Returns the mounts of /proc, /sys and /dev. /dev/shm is large, because PostgreSQL's parallel queries need that. Its
+ * content counts as the container's memory.
+ */
 const kernelMounts = (memoryBytes: number): object[] => [
   mount('/proc', 'proc', PLAIN),
   mount('/sys', 'sysfs', `${PLAIN},ro`),
@@ -132,7 +151,10 @@ const kernelMounts = (memoryBytes: number): object[] => [
   mount('/dev/mqueue', 'mqueue', PLAIN),
 ]
 
-/** systemd boots on version 1 of control groups only up to its version 255. */
+/**
+ * Returns the extra mounts of a system container. It gets cgroup v2 if possible, because systemd boots on cgroup v1
+ * only up to version 255.
+ */
 const systemMounts = ({ hasV2 }: Groups): object[] => [
   mount('/sys/fs/cgroup', hasV2 ? 'cgroup2' : 'cgroup', PLAIN),
   mount('/run', 'tmpfs', 'nosuid,nodev,mode=755'),

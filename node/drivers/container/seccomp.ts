@@ -33,14 +33,17 @@ const ALLOWED = {
     mq_notify mq_getsetattr`,
 }
 
-/** An init confines its services with namespaces and mounts of their own. */
+/** Further system calls for system containers, whose init confines its services with namespaces and mounts. */
 const OF_SYSTEMS = `clone clone3 unshare setns mount umount2 pivot_root open_tree move_mount mount_setattr fsopen fsconfig fsmount fspick
   sethostname setdomainname reboot vhangup kcmp pidfd_getfd syslog`
 
-/** Others have no namespaces, as vsock, or make the host load a module. */
+/**
+ * The allowed socket families. Other families are not namespaced, like vsock, or would make the host load a kernel
+ * module.
+ */
 const FAMILIES = { unix: 1, inet: 2, inet6: 10, netlink: 16, packet: 17 }
 const [EPERM, ENOSYS] = [1, 38]
-/** In a user namespace of its own a process has every capability again. */
+/** Application containers may not use this flag, because in a new user namespace a process has every capability again. */
 const CLONE_NEWUSER = 0x1000_0000
 
 export function seccompOf(isSystem: boolean): object {

@@ -1,4 +1,4 @@
-/** Reads the settings of a container's image, at the end of that disk. */
+/** Reads the settings of a container's image, which are stored at the end of the image's disk. */
 import { dirname } from 'node:path'
 import { readSettings } from '../../../storage/files/containers/read-settings.ts'
 import {
@@ -14,7 +14,10 @@ import { openOverlay } from '../qemu/disks/files/overlays.ts'
 
 export type SettingsStores = Parameters<typeof readSettings>[0]
 
-/** The store is quicker, but may have dropped the image since the disk was made. */
+/**
+ * Reads the settings from the chunk store, or else from the disk. The store is faster, but may have dropped the image
+ * since the disk was made.
+ */
 export async function settingsOf(
   { disks: files, name, vm }: QemuMachine,
   slot: number,

@@ -1,4 +1,7 @@
-/** What a container needs of its host, apart from its disks. Each start runs this check first, as for QEMU (../qemu/start-check.ts). */
+/**
+ * Checks that the host has what a container needs, apart from its disks. Each start runs this check first, as for QEMU
+ * (../qemu/start-check.ts).
+ */
 import { foldersOf } from '../../vm/container-folders.ts'
 import { slotted } from '../../vm/disk-slots.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -6,7 +9,10 @@ import { qemuFailure } from '../common/failures.ts'
 import { checkBridges } from '../network/bridges.ts'
 import { whyNoContainers } from './needs.ts'
 
-/** @param folders The folders that the host's configuration offers to containers. */
+/**
+ * Throws if this host cannot start the container.
+ * @param folders The folders that the host's configuration offers to containers.
+ */
 export async function checkStart(spec: VmSpec, folders: Readonly<Record<string, string>>): Promise<void> {
   const { name } = spec
   const lack = whyNoContainers(spec.nics)

@@ -3,7 +3,8 @@
  *
  *   keeper.sh ──▶ unshare ──▶ supervisor.pl ──▶ qemu-storage-daemon, slirp4netns, udhcpc, and the command that runc leaves behind
  *
- * Invariant: when a start fails, nothing of it runs, and nothing will: its permit is withdrawn.
+ * Invariant: when a start fails, none of its processes runs or can still start, because the keeper's permit is
+ * withdrawn.
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -48,17 +49,26 @@ import { membersOf } from '../../vm/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
 
-/** Without a byte read or written by CHECKERS, which take hours for a large volume and should not be interrupted. */
+/**
+ * A start fails if the file system tools in CHECKERS do no I/O for this long. There is no total limit, because they
+ * take hours for a large volume and should not be interrupted.
+ */
 const STALL_MS = 1_800_000
 const CHECKERS = /^(e2fsck|resize2fs|mke2fs)$/
 const LOOK_MS = 1_000
-/** A command that fails this soon fails its start, so that the operator hears of a missing variable or a wrong argument. */
+/**
+ * A command that fails within this time makes the start fail, so that the operator learns of a missing variable or a
+ * wrong argument.
+ */
 const TRIAL_MS = 500
-/** The status of a supervisor that has failed. Its last line says why. */
+/** The exit status of a supervisor that has failed. The last line of its log has the reason. */
 export const FAILED = 3
-/** Killed processes may have to free much memory. */
+/** How long to wait for killed processes, which may have to free much memory. */
 const END_MS = 30_000
-/** What the host unmounts later must not stay mounted here. */
+/**
+ * Mount propagation is `slave`, so that a file system which the host unmounts later does not stay mounted in the
+ * supervisor's namespace.
+ */
 const UNSHARE = ['--mount', '--propagation=slave', '--pid', '--kill-child']
 const SUPERVISOR = join(import.meta.dirname, 'supervisor.pl')
 
@@ -69,7 +79,10 @@ export type Host = {
   readonly work: WorkInProgress
 }
 
-/** Resolves once its command has started. That may have ended again. @param isIdle It only mounts its disks, until it is killed. */
+/**
+ * Starts a container, and resolves once its command has started. The command may already have ended.
+ * @param isIdle Only mount the container's disks, until it is killed.
+ */
 export async function startContainer(
   machine: QemuMachine,
   folder: MachineFolder,
@@ -99,7 +112,8 @@ export async function startContainer(
   const token = randomUUID()
   const groupName = `godwit-${vm}-${token.slice(0, 8)}`
   const groups = groupsNamed(groupName)
-  // In version 1 the keeper stays in the peer's groups, below which runc is to make the container's.
+  // With cgroup v1 the keeper stays in the peer's cgroups, because runc must create the container's cgroups below
+  // those.
   const own = isUnified() ? await makeGroup(`${groupName}-keeper`) : { folder: '' }
   const cgroup = 'folder' in own ? own.folder : ''
   const record: MachineRecord = {
@@ -145,7 +159,10 @@ export async function startContainer(
   }
 }
 
-/** @returns Whether `isOver` has become true; false after STALL_MS without progress. */
+/**
+ * Polls `isOver`, and reports the progress of file system checks meanwhile.
+ * @returns True once `isOver` is true, or false after STALL_MS without progress.
+ */
 async function whileChecking(
   pid: number,
   onProgress: OnProgress,
@@ -187,7 +204,7 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promi
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
     if (bridge === undefined) return userCard(nic)
-    // Linux removes the port of an earlier start some time after its end.
+    // The bridge port gets a random name, because Linux removes the port of an earlier start only after a delay.
     const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
     if (port.mtu === 0) throw qemuFailure(name, `its host has no bridge ${bridge}`)
     return { ...nic, mtu: port.mtu, port }
@@ -195,7 +212,10 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promi
   return Promise.all(cards)
 }
 
-/** After the keeper's child has ended. @returns False while a process of the container is left. */
+/**
+ * Kills leftover processes, and removes the cgroups and the record, after the keeper's child has ended.
+ * @returns False if a process of the container is still left.
+ */
 export async function clearAway(
   folder: MachineFolder,
   { cgroup, groups = [] }: MachineRecord,

@@ -221,13 +221,13 @@ export const CASES: readonly Case[] = [
   },
 ]
 
-/** Objects may have further keys. A list has no further items. */
+/** Asserts a partial match: objects may have extra keys, but a list must have no extra items. */
 function like(actual: object, expected: object, message?: string): void {
   assert.partialDeepStrictEqual(actual, expected, message)
   if (Array.isArray(actual)) assert.deepEqual(actual.slice((expected as unknown[]).length), [], message)
 }
 
-/** Counts never decrease, over all boots in a log. */
+/** Asserts that the guest's counter never decreases, across all boots in a log. */
 function neverBack(said: readonly Heartbeat[]): void {
   for (const [at, { count }] of said.entries()) {
     const before = said[at - 1]?.count ?? 0

@@ -1,4 +1,7 @@
-/** A driver under the contract (cases.ts): its calls as promises, its events, and what its guests have printed. */
+/**
+ * Wraps a driver for the contract tests (cases.ts). It offers the driver's calls as promises, and collects its events
+ * and its guests' output.
+ */
 import assert from 'node:assert/strict'
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Done, must, type Outcome } from '../../../protocols/outcome.ts'
@@ -6,20 +9,23 @@ import type { Guests, Machine, MachineConfig, MachineEvent } from '../guests.ts'
 
 export type Heartbeat = { readonly kind: 'boot' | 'count' | 'off'; readonly count: number }
 
-/** What a driver or its guests may lack. `crash`: it tells a crash from a shutdown. `counter`: its guests print heartbeats. */
+/**
+ * An ability that a driver or its guests may lack. `crash` is telling a crash from a shutdown. `counter` means that the
+ * guests print heartbeats.
+ */
 export type Ability = 'pause' | 'reset' | 'load' | 'crash' | 'suspend' | 'counter' | 'second guest'
 
 export type Opened = {
   readonly hypervisor: Guests
   readonly lacks?: readonly Ability[]
-  /** For a shutdown. */
+  /** The time that a guest gets to shut down. */
   readonly graceMs?: number
-  /** In real or virtual time. Rejects when that is over. */
+  /** Waits until `condition` is true, and rejects after `ms` of real or virtual time. */
   readonly until: (condition: () => boolean, ms: number) => Promise<void>
-  /** A VM with a fresh disk whose guest counts from 0 and answers the power button. */
+  /** Creates a VM with a fresh disk whose guest counts from 0 and answers the power button. */
   machine(): Promise<MachineConfig>
   serialLog(vm: VmId, done: Done<string[]>): void
-  /** Kills the guest's process, without the hypervisor. */
+  /** Kills the guest's process without going through the driver. */
   crashGuest(vm: VmId): Promise<void>
   /** Makes the guest suspend itself. */
   suspendGuest?(vm: VmId): Promise<void>
@@ -31,7 +37,7 @@ export type Opened = {
 
 const ANSWER_MS = 10_000
 
-/** What the guest has said, from lines of its serial log; other lines (the BIOS's) are left out. */
+/** Parses the guest's heartbeats from its serial log. Other lines, such as the BIOS's, are left out. */
 export function heartbeats(lines: readonly string[]): Heartbeat[] {
   return lines.flatMap((line) => {
     const said = /^godwit-guest (?:(boot|off) )?count=(\d+)$/.exec(line.trimEnd())
@@ -39,7 +45,10 @@ export function heartbeats(lines: readonly string[]): Heartbeat[] {
   })
 }
 
-/** The outcome of a call to a port, which must answer once, and not before the call returns. */
+/**
+ * Calls a method of a port, and returns its outcome. Asserts that the method answers exactly once, and not
+ * synchronously.
+ */
 export async function outcomeOf<T>(
   until: Opened['until'],
   call: (done: Done<T>) => void,
@@ -86,7 +95,7 @@ export class Host {
     return heartbeats(await this.value((_, done) => this.opened.serialLog(vm, done)))
   }
 
-  /** Compares something that the guest has said, if its guests say anything. */
+  /** Asserts a value from the guest's heartbeats, unless this driver's guests print none. */
   heard(actual: unknown, expected: unknown): void {
     if (this.has('counter')) assert.deepEqual(actual, expected)
   }

@@ -1,4 +1,4 @@
-/** Where a guest of this host can be reached, and what to type for that. */
+/** Finds the addresses and forwarded ports at which a guest of this host can be reached, and the ssh command for it. */
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Forward, forwardsOf } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -6,17 +6,23 @@ import type { GuestAddress, GuestPort } from '../guest-port.ts'
 import { macOf } from '../../vm/mac.ts'
 
 export type GuestAddresses = {
-  /** Of cards on a bridge, as others on that network see them. */
+  /** The addresses of the guest's bridged NICs, as other machines on that network see them. */
   readonly addresses: GuestAddress[]
   /** Ports of the host that lead to the guest. */
   readonly forwards: Forward[]
-  /** Logs in to the guest; empty when no address is known. `USER` is an account in the guest. */
+  /**
+   * The ssh command that logs in to the guest, or empty if no address is known. `USER` stands for an account in the
+   * guest.
+   */
   readonly ssh: string
 }
 
 export type Guest = { readonly id: VmId; readonly name: string; readonly spec: VmSpec }
 
-/** @param hostAddress Where other machines reach this host. */
+/**
+ * Collects a guest's addresses and forwarded ports.
+ * @param hostAddress The address at which other machines reach this host.
+ */
 export function guestAddresses(
   port: GuestPort,
   { id, name, spec }: Guest,

@@ -9,10 +9,13 @@ import { commandOf, type ServerCheck, serverOf } from '../../vm/check-text.ts'
 
 type Ports = { readonly clock: Clock; readonly guests: GuestPort }
 
-/** For each check, agents of busy guests included. */
+/** The default timeout of each check, long enough for the agent of a busy guest. */
 export const TRY_MS = 8_000
 
-/** Hides the words of a command in the line that it has printed: a shell repeats what it cannot run, a client its arguments. */
+/**
+ * Redacts the words of a check's command from its output. A shell echoes a command that it cannot run, and a client may
+ * echo its arguments.
+ */
 export function withoutCheck(why: string, check: string): string {
   const status = /^(?:exit status|ended by signal) \S+, /.exec(why)?.[0]
   if (status === undefined) return why
@@ -23,7 +26,7 @@ export function withoutCheck(why: string, check: string): string {
 
 const WORD = /[\p{L}\p{N}]+/gu
 
-/** `done` gets for each check why it failed, or an empty text. */
+/** Runs all checks once. For each check, `done` gets the reason for its failure, or an empty string if it passed. */
 export function tryChecks(
   { clock, guests }: Ports,
   guest: Guest,
@@ -39,7 +42,7 @@ export function tryChecks(
   all(checks, run, done)
 }
 
-/** Whether the guest's agent answers. Any exit status will do, so the guest needs no shell. */
+/** Checks whether the guest's agent answers. Any exit status will do, so the guest needs no shell. */
 export function tryAgent({ clock, guests }: Ports, guest: Guest, done: (answers: boolean) => void): void {
   const late = (): void => {
     stop()
@@ -77,7 +80,7 @@ function whyFailed(outcome: Outcome<CommandResult>): string {
   return `${signal === undefined ? `exit status ${code}` : `ended by signal ${signal}`}${said && `, ${said}`}`
 }
 
-/** In a sentence for the operator. */
+/** The most characters of a command's output that are quoted in a message for the operator. */
 const LINE_LENGTH_MAX = 120
 
 const lastLine = (bytes: Uint8Array): string =>
@@ -108,10 +111,13 @@ function connect(
   })
 }
 
-/** Addresses of one guest that are tried; more are of containers in it. */
+/** The most addresses of one guest that are tried. Further addresses usually belong to containers in the guest. */
 const ADDRESSES_MAX = 8
 
-/** A port forward where there is one, else the addresses that its agent reports. A host learns others only when the guest has sent something. */
+/**
+ * Returns where to check a guest's port: its port forward, or else the addresses that its agent reports. The neighbour
+ * table is not used, because it has an address only after the guest has sent something.
+ */
 function serversOf({ addresses, forwards }: GuestAddresses, port: number): ServerAddress[] {
   const forward = forwards.find(({ guestPort, protocol }) => guestPort === port && protocol === 'tcp')
   if (forward !== undefined) return [{ address: forward.address, port: forward.port, isForward: true }]

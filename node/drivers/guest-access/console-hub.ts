@@ -1,8 +1,9 @@
 /**
- * The serial console of one guest, for all its watchers. QEMU takes one connection, and a guest hangs when that one does
- * not read: so the hub always reads, and gives each watcher what its link takes. A slow watcher misses output; the log has all of it.
+ * Shares the serial console of one guest among all its watchers. QEMU accepts a single connection, and the guest hangs
+ * if that connection is not read. So the hub always reads, and sends each watcher as much as its link accepts. A slow
+ * watcher misses output, but the log has all of it.
  *
- * One watcher types: the first that may, until it leaves or another takes over.
+ * Only one watcher can type: the first with permission, until it leaves or another watcher takes over.
  */
 import { GUEST_DATA_BYTES_MAX, GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import { encodeFailure } from '../../../protocols/failure.ts'
@@ -15,22 +16,22 @@ import { guardWith, type ReportBug } from '../../base/events/stream-guards.ts'
 
 export type Watcher = {
   readonly stream: GuestStream
-  /** For the others. */
+  /** The name that the other watchers see. */
   readonly name: string
   readonly mayType: boolean
-  /** Types instead of the watcher that does. */
+  /** Whether this watcher takes the keyboard from the current typist when it joins. */
   readonly takes: boolean
-  /** Called at its first key that reaches the guest. */
+  /** Called when this watcher's first key reaches the guest. */
   readonly onTyped: () => void
 }
 
 type Seat = Watcher & {
-  /** How far it got the output. */
+  /** The position in the output up to which this watcher has been served. */
   position: number
   hasTyped: boolean
-  /** Typed bytes that the guest has not taken yet. */
+  /** The number of typed bytes that the guest has not consumed yet. */
   unused: number
-  /** Typed while the guest's console is being opened. */
+  /** The input that was typed while the guest's console was still being opened. */
   early: Uint8Array
 }
 
@@ -73,11 +74,11 @@ export class ConsoleHub {
     const seat = this.#seatOf(stream)
     if (seat !== undefined && this.#wire === undefined) {
       seat.early = Buffer.concat([seat.early, bytes])
-      // A sender stops once it has filled the window.
+      // A correct sender stops once it has filled the flow-control window, so a sender that exceeds it is disconnected.
       if (seat.early.length > GUEST_WINDOW_BYTES + GUEST_DATA_BYTES_MAX) stream.close()
       return
     }
-    // What the others type is dropped, so that two people do not write into one command.
+    // Input from watchers other than the typist is dropped, so that two people do not write into one command.
     if (seat === undefined || seat !== this.#typist || this.#wire === undefined)
       return stream.used(bytes.length)
     if (!seat.hasTyped) seat.onTyped()
@@ -91,7 +92,7 @@ export class ConsoleHub {
     if (seat?.mayType === true && this.#wire?.isReadOnly === false) this.#seat(seat)
   }
 
-  /** Sends what a watcher has room for. */
+  /** Sends a watcher as much pending output as its flow-control window allows. */
   pump({ stream }: Watcher): void {
     const seat = this.#seatOf(stream)
     if (seat !== undefined) this.#pump(seat)
@@ -154,7 +155,7 @@ export class ConsoleHub {
       const { room } = seat.stream
       if (room === 0) return
       if (seat.position < start) {
-        // The rest of what is kept is old as well: the person wants to see the end.
+        // A watcher that has fallen behind the scrollback skips to the last screen, because the rest is outdated too.
         const screen = lastScreen(this.#output.read(start, end - start))
         seat.stream.control({ kind: 'skipped', bytes: end - seat.position })
         seat.position = end

@@ -9,7 +9,7 @@ import type { GuestPath, GuestPort, GuestSocket } from '../guest-port.ts'
 import { type Guest, guestAddresses } from './addresses.ts'
 import { type Splice, splice } from './splice.ts'
 
-/** Addresses on bridges that are tried; each may take seconds. */
+/** The most addresses of bridged NICs that are tried, because each attempt may take seconds. */
 const ADDRESSES_MAX = 3
 
 export const forward = (guests: GuestPort, guest: Guest, port: number, channel: Channel): GuestStream =>
@@ -19,7 +19,10 @@ export const forward = (guests: GuestPort, guest: Guest, port: number, channel: 
     ({ errored }) => unreachable(guest, port, errored === null ? 'ended' : 'the connection was reset'),
   )
 
-/** The operator's end closes the channel, after `exit` or `bye`: a close from here could lose data in flight. */
+/**
+ * Opens a socket and relays it over a channel. The operator's end closes the channel after `exit` or `bye`, because
+ * closing it here could lose data in flight.
+ */
 export function joinSocket(
   open: (done: Done<GuestSocket>) => void,
   channel: Channel,
@@ -50,7 +53,7 @@ export function joinSocket(
   return stream
 }
 
-/** Tries the cards in their order. The failure is that of the first. */
+/** Connects to a guest's port by trying its NICs in order. If all fail, it reports the first failure. */
 function dial(guests: GuestPort, guest: Guest, port: number, done: Done<GuestSocket>): void {
   guestAddresses(guests, guest, '', ({ addresses }) => {
     const { nics } = guest.spec

@@ -1,7 +1,7 @@
 /**
- * Access to the guests of this host, for operators at any peer of the mesh. The operator's peer asks for a ticket as it asks for
- * everything else (node/features/vms/access.ts), so the same rules and the same journal apply. With the ticket it opens a channel to the host,
- * which has the device.
+ * Gives operators at any peer of the mesh access to the guests of this host. The operator's peer requests a ticket
+ * through the ordinary API (node/features/vms/access.ts), so the usual permissions and journal apply. With the ticket
+ * it opens a channel to the guest's host.
  */
 import type { Clock } from '../../../protocols/clock.ts'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
@@ -29,12 +29,12 @@ import type { MovedLogs } from './moved-logs.ts'
 import { isCommand } from '../../vm/check-text.ts'
 import { guardWith, type ReportBug } from '../../base/events/stream-guards.ts'
 
-/** What a ticket is for. */
+/** The access to a guest that a ticket grants. */
 export type Visit = {
   readonly vm: GuestVm
-  /** The operator, as the command line names them. */
+  /** The operator's user name, as the CLI reports it. */
   readonly by: string
-  /** `site/name`, for people. */
+  /** Returns a peer's `site/name`, for messages. */
   readonly nameOf: (peer: PeerId) => string
 } & (
   | { readonly kind: 'console'; readonly mayType: boolean; readonly takes: boolean }
@@ -59,16 +59,22 @@ export type GuestAccessPorts = {
   readonly events: Events
   readonly guests: GuestPort
   readonly logs: MovedLogs
-  /** 32 hex digits that nobody can guess. */
+  /** Generates a ticket of 32 unguessable hex digits. */
   readonly newTicket: () => string
 }
 
 /** Records what the operator does in the guest. */
 type Note = (does: string) => void
 
-/** More guests than a host checks at a time. */
+/**
+ * The size limit of the maps that suppress repeated journal entries. It exceeds the number of guests that a host checks
+ * at a time.
+ */
 const GUESTS_NOTED_MAX = 64
-/** A browser opens hundreds of connections, which would push other events out of the journal. */
+/**
+ * Connections to one port are journalled only once in this time. A browser opens hundreds of connections, which would
+ * push other events out of the journal.
+ */
 const FORWARD_NOTED_MS = 60_000
 
 export class GuestAccess {
@@ -77,9 +83,9 @@ export class GuestAccess {
   readonly #ports: GuestAccessPorts
   readonly #tickets = new Map<string, { readonly visit: Visit; readonly untilMs: number }>()
   readonly #hubs = new Map<VmId, ConsoleHub>()
-  /** Commands whose run the journal has noted already, because they are run every few seconds. */
+  /** The check commands that are already journalled for each VM. They run every few seconds, and are recorded only once. */
   readonly #noted = new Map<VmId, string>()
-  /** By VM, port and operator. */
+  /** The time until which forwarded connections are not journalled again, by VM, port and operator. */
   readonly #quietUntilMs = new Map<string, number>()
   #channels = 0
   #report: ReportBug = (error) => {
@@ -96,12 +102,12 @@ export class GuestAccess {
     })
   }
 
-  /** From then on a bug closes its stream, and does not end the peer. */
+  /** Sets the handler for bugs. Afterwards a bug closes only the affected stream, and does not crash the peer. */
   reportBugsTo(report: ReportBug): void {
     this.#report = report
   }
 
-  /** On the guest's host: the ticket with which a channel may be opened. */
+  /** Issues a single-use ticket for opening a channel. It runs on the guest's host. */
   admit(visit: Visit): string {
     const nowMs = this.#ports.clock.nowMs()
     for (const [ticket, { untilMs }] of this.#tickets)
@@ -111,7 +117,7 @@ export class GuestAccess {
     return ticket
   }
 
-  /** For a move: tries each check once. `done` gets why it failed, or an empty text. */
+  /** Runs each check of a move once. For each check, `done` gets the reason for its failure, or an empty string. */
   check(guest: Guest, checks: readonly string[], done: (results: string[]) => void): void {
     const { id, name } = guest
     const commands = checks.filter(isCommand)
@@ -124,7 +130,7 @@ export class GuestAccess {
     tryChecks(this.#ports, guest, checks, done)
   }
 
-  /** On the operator's peer: the channel to the host that gave the ticket, which may be this peer. */
+  /** Opens a channel from the operator's peer to the host that issued the ticket, which may be this peer. */
   connect(host: PeerId, ticket: string, done: Done<Channel>): void {
     const { clock, transport } = this.#ports
     const begin = (channel: Channel): void => {
@@ -161,7 +167,7 @@ export class GuestAccess {
     })
   }
 
-  /** Returns what receives the frames after the first. */
+  /** Redeems the ticket in a channel's first frame, and returns the handler for the following frames. */
   #open(from: PeerId, channel: Channel, ticket: string): (frame: Uint8Array) => void {
     const found = this.#tickets.get(ticket)
     this.#tickets.delete(ticket)
@@ -285,7 +291,10 @@ export class GuestAccess {
     return stream
   }
 
-  /** `exit` says that nothing is missing. The operator's end closes the channel: with data in flight, a close from here could lose `bye`. */
+  /**
+   * Streams files of a recovery point, and sends `exit` once they are complete. The operator's end closes the channel,
+   * because closing it here with data in flight could lose `bye`.
+   */
   #files({ read }: Visit & { kind: 'files' }, channel: Channel, note: Note): GuestStream {
     const stream = new GuestStream(channel, { data: () => {}, drained: () => reading.resume() })
     note('reads files of a recovery point of')
@@ -300,7 +309,10 @@ export class GuestAccess {
     return stream
   }
 
-  /** The agent takes standard input as a whole, so the command starts when that has ended. */
+  /**
+   * Runs a command in the guest. The agent takes standard input in one piece, so the command starts only when the input
+   * has ended.
+   */
   #exec({ vm, path, args, sidecar }: Visit & { kind: 'exec' }, channel: Channel, note: Note): GuestStream {
     const input: Uint8Array[] = []
     let inputBytes = 0
@@ -308,7 +320,7 @@ export class GuestAccess {
     const stream: GuestStream = new GuestStream(channel, {
       data: (bytes) => {
         inputBytes += bytes.length
-        // The command line checks it before.
+        // The stream is closed without a message, because the CLI has already checked this limit.
         if (inputBytes > EXEC_INPUT_BYTES_MAX) return stream.close()
         input.push(Uint8Array.from(bytes))
         stream.used(bytes.length)

@@ -1,15 +1,15 @@
 /**
- * What a person sees first on a console: the last screen of what the guest wrote. Questions to the terminal are left out: it would
- * answer them again, and the guest would take the answer for typed text.
+ * Extracts the last screen of a guest's output, which is shown when a console is opened. Terminal queries are removed,
+ * because the terminal would answer them again, and the guest would take the answers for typed text.
  */
-/** A serial console has 24 lines. Two stay for what the command line says first: how to leave. */
+/** A serial console has 24 lines. Two are left for the CLI's note on how to leave the console. */
 const LINES = 22
 const BYTES_MAX = 32 * 1024
 
-/** Clears the screen: what a full-screen program drew before does not matter. */
+/** The sequences that clear the screen. Output before the last of them is dropped. */
 const CLEARS = ['\u001b[2J', '\u001bc', '\u001b[H\u001b[J', '\u001b[?1049h']
 
-/** Status, position, device and version reports, colours and settings, and ENQ. */
+/** Matches terminal queries: for status, cursor position, device, version, colours and settings, and ENQ. */
 const QUESTIONS =
   // oxlint-disable-next-line no-control-regex
   /\u001b\[[>=?]?[\d;]*[cnqx]|\u001b\[\d*(?:;\d*)*t|\u001b\[\??\d+\$p|\u001bZ|\u001bP[+$]q[^\u001b]*\u001b\\|\u001b\]\d+;(?:\d+;)?\?(?:\u0007|\u001b\\)|\u0005/g

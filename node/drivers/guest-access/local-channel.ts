@@ -1,9 +1,9 @@
-/** A channel between two parts of this peer, in place of one to another peer. */
+/** An in-process channel between two parts of this peer, with the same interface as a channel to another peer. */
 import type { Clock } from '../../../protocols/clock.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Channel } from '../../../protocols/transport.ts'
 
-/** One direction. `early`: frames from before there was a handler. */
+/** One direction of the channel. `early` holds the frames that arrived before a handler was set. */
 type Pipe = {
   readonly early: Uint8Array[]
   onFrame?: (frame: Uint8Array) => void
@@ -37,10 +37,10 @@ export function localChannels(peer: PeerId, clock: Pick<Clock, 'after'>): [Chann
       incoming.onFrame = handler
       for (const frame of incoming.early.splice(0)) handler(frame)
     },
-    // It never fills: both ends acknowledge what they have used.
+    // This channel never fills up, because both ends do their own flow control with acknowledgements.
     onDrain: () => {},
     onClose: (handler) => void closeHandlers.push(handler),
-    // After the frames that were sent before.
+    // Closing is deferred, so that the frames sent earlier are delivered first.
     close: () => void clock.after(0, ended),
     limit: () => {},
     sentBytes: () => outgoing.sent,

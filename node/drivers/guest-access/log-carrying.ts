@@ -2,7 +2,10 @@
 import type { Guests } from '../guests.ts'
 import type { MovedLogs } from './moved-logs.ts'
 
-/** A guest does not wait for its earlier log, which lies in a file of its own. */
+/**
+ * Wraps `start`, `wake` and `forget` to fetch and keep serial logs. A start does not wait for the earlier log, which
+ * goes into a separate file.
+ */
 export function carryLogs(guests: Guests, logs: MovedLogs): void {
   const plain = { ...guests }
   guests.start = (machine, done) =>

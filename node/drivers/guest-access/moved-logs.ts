@@ -1,6 +1,7 @@
 /**
- * Serial logs that go with their VMs: a host that starts or shows a VM which came from another host asks the connected peers for the end
- * of its log. The host that it left keeps that in memory, because the files of a VM are deleted when it has left.
+ * Moves serial logs along with their VMs. A host that starts or shows a VM from another host asks the connected peers
+ * for the end of the VM's log. The previous host keeps that in memory, because it deletes the VM's files after the
+ * move.
  */
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import type { Epoch } from '../../../protocols/epoch.ts'
@@ -16,7 +17,7 @@ import type { GuestPort } from '../guest-port.ts'
 type Ports = {
   readonly transport: Transport
   readonly guests: GuestPort
-  /** This host, for people. */
+  /** This host's name, for the note in a moved log. */
   readonly name: string
   readonly wallMs: () => number
 }
@@ -26,8 +27,8 @@ const NOTHING = new Uint8Array(0)
 export class MovedLogs {
   readonly #ports: Ports
   /**
-   * Compressed, of VMs that have left; the oldest first. `to`: the host that has got it. When the VM moves on from there, that host has
-   * a newer one, so this is not given to the next.
+   * The compressed logs of VMs that have left, oldest first. `to` is the host that has fetched a log. No other host
+   * gets that log, because after a further move `to` has a newer one.
    */
   readonly #left = new Map<VmId, { readonly log: Uint8Array; to?: PeerId }>()
   readonly #fetching = new Map<VmId, (() => void)[]>()
@@ -36,7 +37,7 @@ export class MovedLogs {
     this.#ports = ports
   }
 
-  /** Called before the files of a VM are deleted on this host. */
+  /** Saves the end of a VM's log in memory. It is called before the VM's files are deleted on this host. */
   keep(vm: VmId, done: () => void): void {
     this.#read(vm, (log) => {
       if (log.length > 0) setNewest(this.#left, vm, { log }, GUEST_LOGS_LEFT_MAX)
@@ -44,7 +45,7 @@ export class MovedLogs {
     })
   }
 
-  /** `done` once the log of the VM's earlier host is here, or cannot be had. */
+  /** Fetches the log from the VM's earlier host. Calls `done` once the log is here or is known to be unavailable. */
   fetch(vm: VmId, epoch: Epoch, done: () => void): void {
     if (!hasMoved(epoch)) return done()
     const waiting = this.#fetching.get(vm)
@@ -61,11 +62,14 @@ export class MovedLogs {
     })
   }
 
-  /** @throws GodwitError FRAME_INVALID */
+  /**
+   * Answers another host's request for a VM's log.
+   * @throws GodwitError FRAME_INVALID
+   */
   answer(from: PeerId, frame: Uint8Array, reply: Done<Uint8Array>): void {
     const { vm } = guestLogAsk.decode(frame)
     const say = (log: Uint8Array): void => reply(ok(guestLogAnswer.encode({ host: this.#ports.name, log })))
-    // Where the VM has come back, its files are newer.
+    // The log files are preferred to the saved log, because they are newer if the VM has returned to this host.
     this.#read(vm, (log) => {
       const left = this.#left.get(vm)
       if (log.length > 0 || left === undefined || (left.to ?? from) !== from) return say(log)
@@ -74,7 +78,7 @@ export class MovedLogs {
     })
   }
 
-  /** Only the host that the VM has left answers with a log. */
+  /** Asks the connected peers for a VM's log. Only the host that the VM has left answers with a log. */
   #ask(vm: VmId, done: (log: Uint8Array) => void): void {
     const { transport, wallMs } = this.#ports
     const ask = (peer: PeerId, found: (log: Uint8Array | undefined) => void): void =>
@@ -96,7 +100,7 @@ export class MovedLogs {
   }
 }
 
-/** A VM that was placed once only is where it was created. */
+/** Returns whether a VM may have had another host. A VM with its first home and placement is still where it was created. */
 const hasMoved = ([, home, , placement]: Epoch): boolean => home > 1 || placement > 1
 
 function readAnswer(frame: Uint8Array): { host: string; log: Uint8Array } | undefined {

@@ -1,4 +1,4 @@
-/** The newest output of a console, by its position since the start of the hub. */
+/** Buffers the newest output of a console. Positions count bytes since the console hub was opened. */
 import { CONSOLE_KEPT_BYTES } from '../../../protocols/limits.ts'
 
 export class Scrollback {

@@ -1,11 +1,17 @@
-/** Carries a TCP connection over a guest stream, at both of its ends. Each direction ends on its own, and waits for its reader. */
+/**
+ * Relays a TCP connection over a guest stream, and is used at both ends of the stream. Each direction has backpressure,
+ * and can be closed separately.
+ */
 import type { GuestStream } from '../../../protocols/guest/stream.ts'
 import { GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import type { GuestSocket } from '../guest-port.ts'
 
 export type Splice = { data(bytes: Uint8Array): void; drained(): void; ended(): void }
 
-/** @returns What to call for the events of the stream. */
+/**
+ * Connects a stream to an input and an output.
+ * @returns The handlers to call for the stream's events.
+ */
 export function splice(
   stream: GuestStream,
   input: Pick<GuestSocket, 'on' | 'pause' | 'resume' | 'readableEnded'>,
@@ -19,7 +25,7 @@ export function splice(
   input.resume()
   return {
     data(bytes) {
-      // The other end ignores the window.
+      // A backlog this large means that the other end ignores flow control.
       if (output.writableLength > 2 * GUEST_WINDOW_BYTES) return stream.close()
       output.write(Uint8Array.from(bytes), () => stream.used(bytes.length))
     },
