@@ -1,4 +1,7 @@
-/** The twin of node/drivers/power/power-switch.ts. A site is one LAN, and a magic packet starts a host of it whose card is armed. */
+/**
+ * A fake of node/drivers/power/power-switch.ts. Each site is one LAN, on which a magic packet starts any host whose NIC
+ * is armed for Wake-on-LAN.
+ */
 import type { PowerSwitch } from '../node/drivers/power/power-switch.ts'
 import type { Life } from './peer-process.ts'
 import type { World } from './world.ts'
@@ -14,18 +17,18 @@ type Host = {
 const BOOT_MS = 20_000
 const RESUME_MS = 2_000
 
-/** By world, then by the name of the host. */
+/** All power switches, keyed by world and then by the name of the host. */
 const switches = new WeakMap<World, Map<string, SimPower>>()
 
 export class SimPower {
-  /** What its sleep.command does. */
+  /** The effect of the host's `sleep.command`. */
   command: 'none' | 'power-off' | 'suspend' | 'fail' | 'nothing' = 'power-off'
-  /** Its firmware ignores magic packets. */
+  /** Whether the host's firmware ignores magic packets. */
   isDeaf = false
-  /** It can switch on any host of its site. */
+  /** Whether the host has a wake hook, with which it can switch on any host of its site. */
   hasHook = false
   hasCard = true
-  /** Signals that it was sent. */
+  /** The number of wake-up signals that were sent to this host. */
   signals = 0
   readonly #world: World
   readonly #host: Host
@@ -43,14 +46,14 @@ export class SimPower {
   }
 
   pressButton(): void {
-    // A host that is still on stays armed.
+    // A host that is still on ignores the button, and its NIC stays armed for Wake-on-LAN.
     if (this.#switchOn === undefined) return
     this.#switchOn()
     this.#switchOn = undefined
     this.#isArmed = false
   }
 
-  /** For a peer that starts, so the host is on. */
+  /** Returns the power port for a starting peer, and marks the host as switched on. */
   port(life: Life): PowerSwitch {
     const { site } = this.#host.terms
     const soon = (run: () => void): void => void life.clock.after(1, run)

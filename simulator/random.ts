@@ -1,4 +1,7 @@
-/** Seeded dice (xoshiro128**, Blackman and Vigna 2018): one seed and purpose always give the same numbers. */
+/**
+ * A seeded random number generator (xoshiro128**, Blackman and Vigna 2018): one seed and purpose always give the same
+ * numbers.
+ */
 
 export type Span = { readonly least: number; readonly range: number }
 
@@ -14,7 +17,10 @@ export type Random = {
   shuffle<T>(items: readonly T[]): T[]
 }
 
-/** `purpose` separates the streams, so that one more draw in one part does not shift the draws of another. */
+/**
+ * Returns a random number generator. Each `purpose` has its own stream, so that an extra draw in one component does not
+ * shift the draws of another.
+ */
 export function random(seed: number, purpose: string): Random {
   let a = mix(seed >>> 0)
   for (let i = 0; i < purpose.length; i++) a = mix(a ^ purpose.charCodeAt(i))
@@ -52,7 +58,7 @@ export function random(seed: number, purpose: string): Random {
   })
 }
 
-/** splitmix32's finaliser. */
+/** Hashes an integer with splitmix32's finaliser. */
 function mix(value: number): number {
   let x = (value + 0x9e3779b9) | 0
   x = Math.imul(x ^ (x >>> 16), 0x21f0aaad)

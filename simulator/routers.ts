@@ -8,7 +8,7 @@ import { steered } from '../node/drivers/network/steering.ts'
 
 export class SimRouters {
   plans: readonly RouterPlan[] = []
-  /** Set by tests. */
+  /** The faults that the routers report, which tests set. */
   faults: readonly RouterFault[] = []
 
   port(clock: Clock, peer: PeerId, tunnels: { left(): void }): Routers {

@@ -20,7 +20,7 @@ export type Scenario = {
 }
 
 export type ScenarioResult = {
-  /** The end of this seed, if it differs from the scenario's. */
+  /** The virtual length of this seed's run, if it differs from the scenario's length. */
   readonly virtualMs?: number
   /** Runs after every event. @throws Violation */
   check?(): void
@@ -52,7 +52,7 @@ export type SeedReport = {
   readonly atMs: number
   readonly events: number
   readonly hash: string
-  /** How often each moment was reached, including those with 0. */
+  /** How often the run reached each situation in the scenario's `moments`, including situations that it never reached. */
   readonly moments: Readonly<Record<string, number>>
   readonly counts: Readonly<Record<string, number>>
   readonly cpuMs: number
@@ -60,12 +60,15 @@ export type SeedReport = {
   readonly trace: readonly string[]
 }
 
-/** Trace lines in the report of a failure. */
+/** The number of trace lines in the report of a failure. */
 const TRACE_LINES = 60
 
 type Seed = { readonly seed: number; readonly peers: number; readonly virtualMs?: number }
 
-/** @param cpuMs CPU time of this thread so far. A simulation has no clock of its own. */
+/**
+ * Runs one seed of a scenario. @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads
+ * no real clock itself.
+ */
 export function runSeed(
   scenario: Scenario,
   { seed, peers, virtualMs }: Seed,

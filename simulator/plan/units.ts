@@ -2,7 +2,7 @@
 import { parseDecimal } from '../../node/base/decimal.ts'
 import { durationMs } from '../../node/base/duration.ts'
 
-/** A value, or what would be right. */
+/** A parsed value, or an error text that says what is expected. */
 export type Quantity = { readonly value: number } | { readonly why: string }
 
 const value = (number: number): Quantity => ({ value: number })
@@ -13,11 +13,14 @@ const isAmbiguous = (text: string): boolean => /^\d{1,3},\d{3}(?!\d)/.test(text)
 
 const RATE = new RegExp(`^(${NUMBER}) ?([kmgt]?)i?(bits?|bytes?|b)?(?:/s(?:ec)?|ps)?$`, 'i')
 const MBIT: Readonly<Record<string, number>> = { k: 1e-3, m: 1, g: 1e3, t: 1e6 }
-/** At less, even requests take longer than their timeouts, as for `transfer.limits`. */
+/**
+ * The lowest rate, which is the same as for `transfer.limits`. At a lower rate, even requests take longer than their
+ * timeouts.
+ */
 const MBIT_MIN = 0.064
 const MBIT_MAX = 100_000
 
-/** In Mbit/s, which is also the unit of a number alone. */
+/** Parses a rate into Mbit/s, which is also the unit of a bare number. */
 export function parseMbit(text: string): Quantity {
   const typed = text.trim()
   if (isAmbiguous(typed)) return { why: AMBIGUOUS }
@@ -30,17 +33,20 @@ export function parseMbit(text: string): Quantity {
   return { why: 'must be a rate from 64 kbit/s to 100 Gbit/s: 20 Mbit/s, 1 Gbit/s' }
 }
 
-/** `50/10 Mbit/s`, as providers write it: down and up. */
+/** Parses download and upload rates as providers write them, such as `50/10 Mbit/s`. */
 export function parseRates(text: string): { readonly down: Quantity; readonly up: Quantity } {
   const [, down = text, up = text] = /^(.*?\d.*?)\/\s*(\d.*)$/.exec(text) ?? []
   const unit = /^[\d.,\s]+$/.test(down) ? up.replace(/^[\d.,\s]+/, '') : ''
   return { down: parseMbit(`${down.trim()} ${unit}`), up: parseMbit(up) }
 }
 
-/** Two satellite hops, and a queue. */
+/** The longest round trip, which allows for two satellite hops and queueing. */
 const ROUND_TRIP_MS_MAX = 10_000
 
-/** In ms, which is also the unit of a number alone. Windows shows `<1ms`. */
+/**
+ * Parses a round trip into ms, which is also the unit of a bare number. A bound such as Windows's `<1ms` counts as half
+ * its value.
+ */
 export function parseRoundTrip(text: string): Quantity {
   const typed = text.trim()
   if (isAmbiguous(typed)) return { why: AMBIGUOUS }
@@ -52,14 +58,17 @@ export function parseRoundTrip(text: string): Quantity {
 
 const DURATION_MS_MAX = 30 * 86_400_000
 
-/** In ms; a number alone is in seconds, as for all durations of commands. */
+/** Parses a duration into ms. A bare number is in seconds, as for all durations of commands. */
 export function parseDuration(text: string): Quantity {
   const ms = durationMs(text, 1_000)
   if (ms >= 0 && ms <= DURATION_MS_MAX) return value(Math.round(ms))
   return { why: 'must be a time of up to 30 days: 90 s, 10 min, 2 h' }
 }
 
-/** 0..1. A number alone could be either a share or a percentage, except for 0. */
+/**
+ * Parses a percentage into a fraction from 0 to 1. A bare number other than 0 is refused, because it could be either a
+ * fraction or a percentage.
+ */
 export function parseShare(text: string): Quantity {
   const [, number = '', percent = ''] = /^([\d.,]+)\s*(%|percent)?$/i.exec(text.trim()) ?? []
   const share = (parseDecimal(number) ?? Number.NaN) / 100
@@ -70,7 +79,7 @@ export function parseShare(text: string): Quantity {
 const SIZE = new RegExp(`^(${NUMBER}) ?(?:([kmgt])(?:i?b)?)?$`, 'i')
 const SIZE_MIB: Readonly<Record<string, number>> = { k: 1 / 1024, m: 1, g: 1024, t: 1024 ** 2 }
 
-/** In MiB, which is also the unit of a number alone. GB means GiB, as in the specs of VMs. */
+/** Parses a size into MiB, which is also the unit of a bare number. GB means GiB, as in the specs of VMs. */
 export function parseMiB(text: string): Quantity {
   const typed = text.trim()
   if (isAmbiguous(typed)) return { why: AMBIGUOUS }

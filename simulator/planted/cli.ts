@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { type Bug, BUGS, SIMULATIONS } from './planted.ts'
 
-/** Tried for each bug, unless the user gives a number. */
+/** The default number of seeds that are tried for each bug. */
 const SEEDS = 1_000
 const ROOT = join(import.meta.dirname, '../..')
 
@@ -33,7 +33,7 @@ export async function planted(ids: readonly string[], options: Options): Promise
   return missed === 0 ? 0 : 1
 }
 
-/** Runs seeds until one fails that holds without the bug. */
+/** Runs seeds until it finds a seed that fails with the bug and passes without it. */
 export async function seek(bug: Bug, seeds: number): Promise<Found> {
   const started = performance.now()
   let ran = 0
@@ -41,7 +41,7 @@ export async function seek(bug: Bug, seeds: number): Promise<Found> {
   while (why === '' && ran < seeds) {
     const batch = await run(bug, { firstSeed: ran + 1, seeds: seeds - ran, planted: true })
     ran += batch.ran
-    // A seed that fails without the planted bug has found another one.
+    // A seed that also fails without the planted bug has found a different bug, and does not count.
     if (batch.failed !== undefined && !(await fails(bug, batch.failed))) why = batch.why
   }
   const seconds = Math.round((performance.now() - started) / 100) / 10
@@ -78,11 +78,11 @@ async function run(bug: Bug, { firstSeed, seeds, planted: isPlanted }: Batch): P
     if (ok || !(why.startsWith(isPlanted ? (bug.rule ?? '') : '') || why.includes('ReferenceError'))) continue
     child.kill()
     await closed
-    // The edit uses a name that the file does not have.
+    // A ReferenceError means that the planted edit uses a name that the file does not have.
     if (why.includes('ReferenceError')) throw new Error(`${bug.id}: ${why}`)
     return { ran, failed: seed, why }
   }
-  // No seed failed, and the process did: the planted source does not load.
+  // If the process failed although no seed did, the source with the planted bug does not load.
   if ((await closed) !== 0 && ran < seeds)
     throw new Error(`${bug.id}: the simulation does not run: ${stderr}`)
   return { ran, failed: undefined, why: '' }

@@ -1,6 +1,6 @@
 /**
- * Plants one bug: `node --import ./simulator/planted/load.mjs` with GODWIT_PLANTED set to its id. JavaScript, because Node loads it
- * before everything else.
+ * Plants one bug: `node --import ./simulator/planted/load.mjs` with GODWIT_PLANTED set to its id. This file is
+ * JavaScript, because Node loads it before everything else.
  */
 import { BUGS } from './planted.ts'
 import { plantWhileLoading } from './while-loading.ts'

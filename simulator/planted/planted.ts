@@ -10,7 +10,10 @@ import { LEASE_BUGS } from './lease-bugs.ts'
 import { PEER_BUGS } from './peer-bugs.ts'
 import { RAFT_BUGS } from './raft-bugs.ts'
 
-/** The command of each simulation that looks for bugs. On 15 hosts, 20 VMs meet more often than on 50. */
+/**
+ * The command line of each simulation that looks for planted bugs. `mesh` runs with 15 hosts, on which its 20 VMs
+ * interact more often than on 50.
+ */
 export const SIMULATIONS = {
   raft: ['raft', '--no-shrink'],
   mesh: ['mesh', '--peers', '15'],
@@ -29,15 +32,15 @@ export const SIMULATIONS = {
 export type Bug = {
   readonly id: string
   readonly name: string
-  /** Software that had it. */
+  /** The software in which this bug has occurred. */
   readonly seenIn: string
-  /** The fault that it causes in Godwit. */
+  /** The fault that the bug causes in Godwit. */
   readonly what: string
-  /** The simulation that must find it. */
+  /** The simulation that must find the bug. */
   readonly by: keyof typeof SIMULATIONS
-  /** The checker that must find it. A seed that fails for another reason does not count. */
+  /** The checker that must find the bug. A seed that fails for another reason does not count. */
   readonly rule?: string
-  /** By file. */
+  /** The edits that plant the bug, by file. */
   readonly edits: Readonly<Record<string, readonly (readonly [find: string, replace: string])[]>>
 }
 

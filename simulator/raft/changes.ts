@@ -1,4 +1,7 @@
-/** Changes of a configuration as a careless operator proposes them, but never so that the group cannot continue. */
+/**
+ * Proposes random membership changes, as a careless operator would, but never a change after which the group has no
+ * quorum.
+ */
 import { VOTERS_MAX } from '../../protocols/limits.ts'
 import { changed } from '../../protocols/raft/confchange.ts'
 import { membersOf } from '../../protocols/raft/configuration.ts'
@@ -11,7 +14,10 @@ import type { Member } from './member.ts'
 
 const VOTERS_AIMED_AT = 5
 
-/** @returns The proposed change, if the group has a leader. */
+/**
+ * Proposes a random membership change to the group's leader. @returns A description of the change, or undefined if none
+ * was proposed.
+ */
 export function propose(group: Group, hosts: readonly Host[], dice: Random): string | undefined {
   const leaders = group.leaders().filter(({ host }) => !host.paused)
   if (leaders.length === 0) return undefined
@@ -31,7 +37,7 @@ export function propose(group: Group, hosts: readonly Host[], dice: Random): str
   return `${group.name}: ${leader.id} is asked for ${change.transition} [${texts.join(', ')}]`
 }
 
-/** A lost log is replaced first. Otherwise any change may come. */
+/** Draws a random membership change. If a member has lost its log, the change usually replaces that member. */
 function drawn(group: Group, leader: Member, hosts: readonly Host[], dice: Random): SingleChange[] {
   const { voters, learners } = leader.raft.configuration
   const lost = [...voters, ...learners].filter((id) => !group.able(id))
@@ -70,7 +76,7 @@ function drawn(group: Group, leader: Member, hosts: readonly Host[], dice: Rando
 
 function isSafe(group: Group, leader: Member, change: ConfigurationChange): boolean {
   const outcome = changed(leader.raft.configuration, change)
-  // The core must refuse what cannot be a configuration.
+  // An invalid change is safe to propose, because the core must refuse it.
   if ('refused' in outcome || outcome.configuration.voters.length > VOTERS_MAX) return true
   const next = outcome.configuration
   return hasQuorum(next, group.able) && hasQuorum({ ...next, votersOutgoing: [] }, group.able)

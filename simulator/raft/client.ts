@@ -14,15 +14,15 @@ import { type Command, registers } from './register.ts'
 import type { Setup } from './setup.ts'
 import type { Timeline } from './timeline.ts'
 
-/** An attempt without an answer by then has timed out: a read goes to another member, and a write may have happened. */
+/** The timeout of one attempt. After it, a read goes to another member, and a write may or may not have happened. */
 const ATTEMPT_US = 2_000_000
 const OPERATION_US = 6_000_000
-/** Between two attempts. */
+/** The pause between two attempts. */
 const AGAIN_US = 50_000
 const TRAVEL_US = 500
 /**
- * The longest that a client waits for one operation once members answer: a session, the attempts, and the last
- * attempt.
+ * The longest time that a client waits for one operation once members answer: to open a session, to retry, and for the
+ * last attempt to time out.
  */
 export const WAITS_US = ATTEMPT_US + OPERATION_US + ATTEMPT_US
 
@@ -42,7 +42,7 @@ type Attempting = {
 export class Client {
   /** Finished operations by outcome. */
   readonly ended = { ok: 0, fail: 0, info: 0 }
-  /** Failed operations for which the group lacks the feature. */
+  /** The number of operations that failed because the group lacks their feature. */
   unreadable = 0
   busy = false
   stopped = false
@@ -53,9 +53,9 @@ export class Client {
   readonly #rates: Setup['clients']
   readonly #nextValue: () => number
   #process: number
-  /** The id of a member, or empty. */
+  /** The member that this client believes to be the leader, or an empty string. */
   #leader = ''
-  /** 0: no session is open. */
+  /** The id of the client's session, or 0 if no session is open. */
   #session = 0
   #serial = 0
   /** The last value seen under each key, which the next `cas` expects. */
@@ -89,7 +89,7 @@ export class Client {
       tell(type, found, this.#timeline.nowUs)
       this.#timeline.mix(this.#process, type.length, found ?? 0)
       if (type === 'ok' && found !== undefined) this.#saw.set(operation.key, left(operation, found))
-      // An unknown outcome ends the process of the client (Jepsen's rule).
+      // After an unknown outcome, the client continues as a new process in the history, as in Jepsen.
       if (type === 'info') this.#process = this.#history.newProcess()
       done(type)
     }
@@ -104,7 +104,7 @@ export class Client {
     })
   }
 
-  /** An unused session costs nothing, so the client may ask until it has one. */
+  /** Opens a session, and retries until it succeeds. Retrying is safe, because an unused session costs nothing. */
   #open(then: () => void): void {
     this.#send(
       this.#target('put'),
@@ -134,7 +134,7 @@ export class Client {
       member,
       (to, answered) => {
         if (operation.kind === 'get') return to.read(operation.key, answered)
-        // All operations before it are answered or given up.
+        // The command acknowledges all earlier serials, because their operations were answered or given up.
         const command = registers.command.encode(worded(operation))
         to.propose({ kind: 'do', session, serial, acknowledged: serial, command }, answered)
       },
@@ -144,10 +144,10 @@ export class Client {
           this.#leader = member?.raft.leader ?? ''
           return end('ok', answer.value)
         }
-        // No answer: the member may be gone for good.
+        // Without a result the member may be gone for good, so the client forgets it as the leader.
         this.#leader = ''
         if (operation.kind === 'get') return again('')
-        // All copies of the operation get this answer.
+        // An unreadable operation has certainly failed, because every retry of it gets the same answer.
         if (answer?.kind === 'unreadable') {
           this.unreadable++
           return end('fail', undefined)
@@ -160,7 +160,7 @@ export class Client {
     )
   }
 
-  /** @param answered Gets the answer, or undefined when none came in time. */
+  /** Sends a request to a member. @param answered Gets the answer, or undefined when no answer came in time. */
   #send(
     member: Member | undefined,
     ask: (member: Member, answered: (answer: Answer) => void) => void,
@@ -199,7 +199,7 @@ export class Client {
   }
 }
 
-/** Some operations use fields of the newest feature, whether the group has it or not. */
+/** Converts an operation to a command. Some commands use the newest feature, whether or not the group has that feature. */
 function worded(operation: Exclude<Operation, { kind: 'get' }>): Command {
   if (operation.kind === 'cas') return operation
   const { key, value } = operation
@@ -207,7 +207,7 @@ function worded(operation: Exclude<Operation, { kind: 'get' }>): Command {
   return value % 8 === 5 ? { kind: 'put', key, value, mark: value } : operation
 }
 
-/** The value after an operation that found `found`. */
+/** Returns the value of a key after an operation that found the value `found`. */
 function left(operation: Operation, found: number): number {
   if (operation.kind === 'get') return found
   if (operation.kind === 'put') return operation.value

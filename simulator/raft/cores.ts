@@ -1,13 +1,13 @@
 /**
- * The simulation of the Raft cores alone, under random faults, as a kind: one seed, the sum of a batch, and both as
- * text.
+ * Defines the simulation of the Raft cores alone under random faults: how to run one seed, how to sum up a batch, and
+ * how to print both.
  */
 import type { Kind, Range } from '../kind.ts'
 import { type RaftReport, runSetup } from './run.ts'
 import { setupOf } from './scenarios.ts'
 
 export type CoresJob = Range & {
-  /** Random faults when absent. */
+  /** The name of a scenario. Without it, the faults are random. */
   readonly scenario?: string
   readonly minutes?: number
 }
@@ -20,7 +20,7 @@ type CoresTotal = {
   readonly virtualSeconds: number
   readonly cpuSeconds: number
   readonly wallSeconds: number
-  /** Over all seeds. */
+  /** How often each fault struck, summed over all seeds. */
   readonly faults: Readonly<Record<string, number>>
   readonly counts: Readonly<Record<string, number>>
   readonly figures: Readonly<Record<string, Quantiles>>

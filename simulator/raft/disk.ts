@@ -53,7 +53,7 @@ export class RaftDisk {
   readonly #slots = new Map<string, Slot>()
   #waiting: Write[] = []
   #flying: Write[] = []
-  /** Raised by each write and by a crash, which cancels the end of the write before. */
+  /** A counter that each fsync and each crash raises, which cancels the scheduled completion of the previous fsync. */
   #flight = 0
 
   constructor(timeline: Timeline, dice: Random, rates: DiskRates) {
@@ -94,7 +94,7 @@ export class RaftDisk {
     return this.#slot(group).truth
   }
 
-  /** The power fails. @returns How many pending writes were lost. */
+  /** Simulates a power cut. @returns How many pending writes were lost. */
   crash(tear: boolean): number {
     this.#flight++
     const pending = [...this.#flying, ...this.#waiting]
@@ -107,7 +107,7 @@ export class RaftDisk {
     return pending.length - kept
   }
 
-  /** @throws GodwitError DATA_CORRUPT when the log is damaged. */
+  /** Reads a group's log as a restarting peer does. @throws GodwitError DATA_CORRUPT when the log is damaged. */
   recover(group: string): Recovered | undefined {
     const pairs = [...this.#slot(group).bytes].sort(([a], [b]) => (a < b ? -1 : 1))
     const store = { recovered: (prefix: string) => pairs.filter(([key]) => key.startsWith(prefix)) }
@@ -136,9 +136,9 @@ export class RaftDisk {
   }
 
   /**
-   * Writes a record over another one, and leaves the older version in its own place. Across groups this happens to
-   * entries only, because only the entries around it show that an entry is missing. @returns The two keys, if there
-   * are two records.
+   * Simulates a misdirected write: a record overwrites another record, and its own key keeps the older version. Across
+   * groups this happens only to log entries, because only a missing entry can be detected, by the entries around it.
+   * @returns The two keys, if there are two records.
    */
   misdirect(group: string, onto: string): string | undefined {
     const [here, there] = [this.#slot(group), this.#slot(onto)]
@@ -204,7 +204,7 @@ export class RaftDisk {
     if (hardState !== undefined) truth.hardState = hardState
   }
 
-  /** Leaves half of one record of the batch, and nothing else of it. */
+  /** Simulates a torn write, which leaves the beginning of one record of the batch and nothing else. */
   #tear({ group, ops }: Write): void {
     const { bytes } = this.#slot(group)
     const puts = ops.filter((op) => op.kind === 'put')
@@ -226,7 +226,7 @@ function apply({ bytes, under }: Pick<Slot, 'bytes' | 'under'>, op: Op): void {
 
 const isEntry = (at: string): boolean => at.startsWith(key('raftEntry', ''))
 
-/** Whether a disk has the entry, in the log or inside its snapshot. `term` undefined: with any term. */
+/** Returns whether a disk has an entry, in its log or inside its snapshot. If `term` is undefined, any term matches. */
 export function holds({ snapshot, entries }: Durable, index: number, term: number | undefined): boolean {
   if (snapshot.index >= index) return true
   const first = entries[0]

@@ -1,6 +1,7 @@
 /**
  * Decides which logs a fault may destroy without losing committed data. A lost log counts as a voter that never votes
- * again: in every configuration that is or may come into force, both halves must keep a majority.
+ * again: in every configuration that is or may come into force, both the incoming and the outgoing voters must keep a
+ * majority.
  */
 import { decodeChange } from '../../protocols/raft/configuration.ts'
 import { changed } from '../../protocols/raft/confchange.ts'
@@ -25,7 +26,10 @@ export function configurations(members: Iterable<Member>): Configuration[] {
   return [...found]
 }
 
-/** The configurations that the entries after `from` make: the one as of `commit`, and each later one. */
+/**
+ * Applies the entries after `index` to the configuration `from`. Returns the configuration as of `commit`, and each
+ * later configuration.
+ */
 function made(
   from: Configuration,
   entries: readonly Entry[],
@@ -43,7 +47,7 @@ function made(
   return [...open, last]
 }
 
-/** Whether the members in `able` are a majority of both halves. */
+/** Returns whether the members that pass `able` are a majority of both the incoming and the outgoing voters. */
 export function hasQuorum(
   { voters, votersOutgoing }: Configuration,
   able: (id: MemberId) => boolean,

@@ -1,7 +1,7 @@
 /**
- * The faults of the simulated cores: one row for each kind, with its rate and its effect. A row has dice of its own.
- * It returns one line about its effect, or nothing when there was nothing to strike. Seeds are drawn in the order of
- * the rows.
+ * The faults of the simulated Raft cores: one row for each kind, with its rate and its effect. Each row has its own
+ * random stream. It returns one line about its effect, or nothing when there was nothing to strike. Seeds are drawn in
+ * the order of the rows.
  */
 import { DISKS } from './faults/disks.ts'
 import type { Fault } from './faults/fault.ts'

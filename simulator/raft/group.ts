@@ -41,7 +41,7 @@ export class Group {
   readonly #world: Dependencies
   readonly #network: RaftNetwork
   #all: Member[] = []
-  /** The newest member of each host, and how many it has had. */
+  /** The number of members that each host has had, which is also the incarnation of its newest member. */
   readonly #incarnations = new Map<number, number>()
 
   constructor(name: string, world: Dependencies) {
@@ -54,7 +54,7 @@ export class Group {
 
   found(hosts: readonly Host[]): void {
     const founders = hosts.map(({ number }) => memberOf(String(number), '1'))
-    // The first entries are committed before any message.
+    // The genesis entries count as committed before any message is sent.
     for (const entry of genesis(founders).entries) {
       this.truth.committed.set(entry.index, entry)
       this.truth.committedIn.set(entry.index, entry.term)
@@ -80,7 +80,7 @@ export class Group {
     return member
   }
 
-  /** The log is lost: the host starts again as another member. */
+  /** Marks a member's log as lost, and adds a new member with an empty log on the same host. */
   lose(member: Member): void {
     member.lose()
     this.damaged.delete(member.id)
@@ -88,7 +88,7 @@ export class Group {
     this.checks.full()
   }
 
-  /** The host runs again: its log is read, or found to be damaged. */
+  /** Restarts a member from its disk. If its log is damaged, a new member replaces it. */
   restart(member: Member): void {
     try {
       member.restart()
@@ -97,7 +97,7 @@ export class Group {
       this.#world.record(() => `${this.name}: ${member.id} finds its log damaged`)
       return this.lose(member)
     }
-    // The damaged records had been replaced.
+    // The log was readable, so any damaged records had been overwritten before the restart.
     this.damaged.delete(member.id)
     this.trace?.init(member)
     member.begin()
@@ -108,7 +108,10 @@ export class Group {
     return member !== undefined && !member.gone && !this.damaged.has(id)
   }
 
-  /** Whether the group survives the permanent loss of `ids`, or of all members outside `among`. */
+  /**
+   * Returns whether the group keeps its quorum after the permanent loss of `ids`, and of all members that do not pass
+   * `among`.
+   */
   survives(ids: readonly MemberId[], among?: (member: Member) => boolean): boolean {
     const left = (id: MemberId): boolean =>
       this.able(id) && !ids.includes(id) && (among === undefined || among(this.members.get(id) as Member))
@@ -126,7 +129,7 @@ export class Group {
     if (this.elected.at(-1)?.term !== term) this.elected.push({ atUs: this.#world.timeline.nowUs, id, term })
   }
 
-  /** Members with a log, in the configuration or not. */
+  /** Returns the members that still have their log, whether or not they are in the configuration. */
   alive(): Member[] {
     return this.#all.filter(({ gone }) => !gone)
   }

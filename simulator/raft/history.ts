@@ -13,7 +13,7 @@ export type HistoryEvent = {
   readonly f: Operation['kind']
   /** The group and the key in it. */
   readonly key: string
-  /** put: the written value; get, once answered: the value read; cas: `[from, to]`. */
+  /** The value that a put writes, the value that an answered get has read, or `[from, to]` for a cas. */
   readonly value: number | readonly [number, number] | null
   /** The value before an answered cas. */
   readonly found?: number
@@ -24,15 +24,18 @@ export type HistoryEvent = {
 export type Done = {
   readonly operation: Operation
   readonly calledUs: number
-  /** Infinity without an answer: it may have happened at any later time, or not at all. */
+  /**
+   * The time of the answer. It is Infinity for an operation without an answer, which may have happened at any later
+   * time or not at all.
+   */
   returnedUs: number
-  /** The value before it; undefined while it is unknown. */
+  /** The register's value before the operation, or undefined while that value is unknown. */
   found: number | undefined
 }
 
 export class History {
   readonly events: HistoryEvent[] = []
-  /** By key, without operations that certainly did not happen. */
+  /** The operations on each key, excluding operations that certainly did not happen. */
   readonly byKey = new Map<string, Done[]>()
   #nextProcess = 0
 
@@ -68,7 +71,7 @@ export class History {
     }
   }
 
-  /** JSON lines, with times in ns as in Porcupine and Jepsen. */
+  /** Yields the history as lines of JSON, with times in ns as in Porcupine and Jepsen. */
   *lines(): Generator<string> {
     for (const { timeUs, ...event } of this.events) yield JSON.stringify({ ...event, time: timeUs * 1_000 })
   }

@@ -8,28 +8,31 @@ import type { Member } from './member.ts'
 import type { RaftDisk } from './disk.ts'
 import type { Timeline } from './timeline.ts'
 
-/** The start of simulations: a day in 2027. */
+/** The wall time at which simulations start, a day in 2027. */
 const EPOCH_MS = 1_800_000_000_000
-/** Messages that wait in the sockets of a suspended process. */
+/** The most messages that can wait in the sockets of a suspended process. */
 const INBOX_MAX = 1_024
 
 export class Host {
   readonly number: number
   readonly disk: RaftDisk
-  /** By the name of their group. */
+  /** The host's members, keyed by the name of their group. */
   readonly members = new Map<string, Member>()
   up = true
   paused = false
-  /** Raised by each restart. Callbacks of an older life are dropped. */
+  /** A counter that each crash raises, so that callbacks of the crashed process are dropped. */
   life = 0
-  /** Offset of its wall clock from true time. */
+  /** The offset of the host's wall clock from true time. */
   wallOffsetMs = 0
-  /** 0: this version; 1: the one before it (version.ts). Takes effect at a restart. */
+  /**
+   * The version that the host runs: 0 for the current version, 1 for the previous version (version.ts). A change takes
+   * effect at a restart.
+   */
   version: 0 | 1 = 0
   preVote = true
   readonly #timeline: Timeline
   readonly #tickUs: number
-  /** The speed of its clock against true time. */
+  /** The speed of the host's clock relative to true time. */
   #rate = 1
   #countedTicks = 0
   #countedAtUs: number
@@ -44,7 +47,7 @@ export class Host {
     this.#countedAtUs = -phaseUs
   }
 
-  /** The clock that its members read. */
+  /** Returns the clock that the host's members read. */
   get clock(): Clock {
     return {
       nowMs: () => this.#timeline.nowUs / 1_000,
@@ -57,7 +60,7 @@ export class Host {
     }
   }
 
-  /** The time of its wall clock. */
+  /** Returns the time on the host's wall clock. */
   get wallMs(): number {
     return EPOCH_MS + Math.floor(this.#timeline.nowUs / 1_000 + this.wallOffsetMs)
   }
@@ -97,7 +100,7 @@ export class Host {
     this.paused = true
   }
 
-  /** @param counts Whether the clock continued during the suspension. */
+  /** Resumes a suspended process. @param counts Whether the clock kept running during the suspension. */
   resume(counts: boolean): void {
     if (!this.paused) return
     this.paused = false
@@ -113,14 +116,14 @@ export class Host {
     this.#tickSoon()
   }
 
-  /** Runs now, or when the process resumes, or never if the process ends before. */
+  /** Calls `run` now or, if the process is suspended, when it resumes. The call is dropped if the process ends first. */
   whenAwake(run: () => void): void {
     if (!this.up) return
     if (!this.paused) return run()
     if (this.#inbox.length < INBOX_MAX) this.#inbox.push(run)
   }
 
-  /** @returns How many writes were lost. */
+  /** Cuts the host's power. @returns How many writes were lost. */
   crash(tear: boolean): number {
     this.up = false
     this.paused = false

@@ -12,12 +12,15 @@ import type { Done } from './history.ts'
 /** A possible value of the register, with the open operations placed so far. */
 type World = { readonly value: number; readonly placed: ReadonlySet<Done> }
 
-/** With more worlds than this the search ends without a verdict. */
+/** The most candidate states that the search tracks. With more, it ends without a verdict. */
 const WORLDS_MAX = 4_096
 
 export type Verdict = 'ok' | 'violation' | 'unknown'
 
-/** @returns The first operation whose return no order explains, if there is one. */
+/**
+ * Checks whether a register's history is linearizable. @returns The verdict, with the first operation whose return no
+ * order explains, if there is one.
+ */
 export function linearizable(operations: readonly Done[]): { verdict: Verdict; at?: Done } {
   const seen = new Set(operations.map(({ found }) => found))
   const written = ({ operation }: Done): number | undefined =>
@@ -50,7 +53,7 @@ export function linearizable(operations: readonly Done[]): { verdict: Verdict; a
   return { verdict: 'ok' }
 }
 
-/** All worlds that follow from `world` and contain `wanted`. */
+/** Adds to `found` all states that can be reached from `world` by placing open operations until `wanted` is placed. */
 function placedWith(world: World, wanted: Done, open: ReadonlySet<Done>, found: Map<string, World>): void {
   if (found.size > WORLDS_MAX) return
   if (world.placed.has(wanted)) {
@@ -66,7 +69,7 @@ function placedWith(world: World, wanted: Done, open: ReadonlySet<Done>, found: 
   }
 }
 
-/** The value after the operation; undefined when its answer does not fit here. */
+/** Returns the register's value after an operation, or undefined if the operation's answer contradicts `value`. */
 function after({ operation, found, returnedUs }: Done, value: number): number | undefined {
   if (returnedUs < Infinity && found !== undefined && found !== value) return undefined
   if (operation.kind === 'get') return value

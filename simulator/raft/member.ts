@@ -1,9 +1,10 @@
 /**
  * A member of a simulated group: the real core, with the smallest host that performs its effects on virtual disk,
- * network and time. The host keeps the promises of node/cluster/raft/group.ts: a `send` with `after` leaves when that write is
- * durable, a failed write is tried again, and committed entries are applied in order, each once in a life.
+ * network and time. The host keeps the promises of node/cluster/raft/group.ts: a `send` with `after` leaves when that
+ * write is durable, a failed write is tried again, and committed entries are applied in order, each once between
+ * restarts.
  *
- * Long: a twin of the whole shell.
+ * Long: it fakes the whole shell around the Raft core.
  */
 import {
   type Applied,
@@ -43,11 +44,11 @@ import { Writes } from './writes.ts'
 /** The outcome of a request, as far as its client can know it. */
 export type Answer =
   | { readonly kind: 'done'; readonly value: number; readonly index: number }
-  /** No member will ever apply it: it belongs to a feature that is off. */
+  /** No member will ever apply the command, because it belongs to a feature that the group has not turned on. */
   | { readonly kind: 'unreadable' }
   /** The session has expired, or the answer was dropped: the outcome is unknown. */
   | { readonly kind: 'expired' }
-  /** Certainly not applied. */
+  /** The request was refused, and was certainly not applied. */
   | { readonly kind: 'refused'; readonly why: string; readonly leader: MemberId }
 
 type Waiting = { readonly done: (answer: Answer) => void; readonly committed: number; readonly key: string }
@@ -55,7 +56,7 @@ type Pending = { readonly term: number; readonly done: (answer: Answer) => void 
 
 /** The interval of the link measurements. */
 const LOOK_US = 500_000
-/** A turn of the event loop of a busy process. */
+/** The duration of one turn of a busy process's event loop. */
 const TURN_US = 2_000
 
 export class Member {
@@ -65,22 +66,22 @@ export class Member {
   raft: Raft
   state = emptyState()
   machineIndex = 0
-  /** The level of the group, when the member's version does not know it. */
+  /** The group's feature level, if the member has halted because its version does not know that level. */
   halted: number | undefined
   life = 0
-  /** Its log is lost. No other member may count on its promises, and it never sends again. */
+  /** Whether this member's log is lost. No other member may then count on its promises, and it never sends again. */
   gone = false
-  /** The product's own, in setups that measure links. */
+  /** The product's adaptive timing, in setups that measure their links. */
   #pacing: GroupTiming | undefined
   #raising: GroupFeatureLevel | undefined
-  /** Messages received from other members since the term last changed. */
+  /** The number of messages received from other members since the term last changed. */
   heardInTerm = 0
-  /** The tick of the host at which the core last heard of time. */
+  /** The host's tick count up to which ticks have been reported to the core. */
   toldTicks = 0
   readonly before: Before
   readonly asked = new Map<number, Waiting>()
   readonly #founders: readonly MemberId[] | undefined
-  /** Of this life. */
+  /** The disk writes of the current process. */
   #writes: Writes
   readonly #pending = new Map<number, Pending>()
   #gathered: { readonly data: Uint8Array; readonly done: (answer: Answer) => void }[] = []
@@ -111,19 +112,19 @@ export class Member {
     return this.version.states.encode(this.state)
   }
 
-  /** The state on its disk, or the last one of a lost log. */
+  /** Returns the state on the member's disk. For a lost log, it returns the last state before the loss. */
   get durable(): Durable {
     return this.#lost ?? this.host.disk.durable(this.group.name)
   }
 
-  /** The log is gone, and with it the identity of the member. */
+  /** Marks the member's log as lost, which ends this member's identity for good. */
   lose(): void {
     this.#lost = this.durable
     this.gone = true
     this.#writes.end()
   }
 
-  /** Starts a new life from the disk. @throws GodwitError DATA_CORRUPT */
+  /** Restarts the member from its disk. @throws GodwitError DATA_CORRUPT */
   restart(): void {
     const recovered = this.host.disk.recover(this.group.name)
     this.life++
@@ -196,12 +197,12 @@ export class Member {
     this.group.checks.performed(this)
   }
 
-  /** The ticks of the host after which the core must hear of time. */
+  /** Returns the number of host ticks until the core needs its next `tick` event. */
   dueInTicks(): number {
     return dueInTicks(this.raft) - (this.host.ticks - this.toldTicks)
   }
 
-  /** The clock of the host has advanced. */
+  /** Reports the elapsed ticks to the core if one of its timers is due. */
   tick(): void {
     if (this.dueInTicks() <= 0) this.#catchUp()
   }
@@ -215,7 +216,7 @@ export class Member {
     this.host.wakeFor(this)
   }
 
-  /** Sends a message. */
+  /** Reports an outgoing message to the adaptive timing. */
   sends(message: Message): void {
     this.#pacing?.sent(message, true)
   }
@@ -267,7 +268,7 @@ export class Member {
   }
 
   #ask(done: (answer: Answer) => void, key: string): number {
-    // Elapsed time first: it precedes the event.
+    // Elapsed ticks are reported first, because they precede the request.
     this.#catchUp()
     const token = this.#token++
     this.asked.set(token, { done, committed: this.group.truth.committedTo, key })
@@ -292,7 +293,7 @@ export class Member {
         if (!this.#restore(effect.snapshot)) return this.feed({ kind: 'halt' })
         this.group.checks.restored(this)
         this.#goByAgreed()
-        // The outcome of its proposals below the snapshot is unknown.
+        // The member cannot know the outcome of its proposals that the snapshot covers, so they get no answer.
         this.#pending.clear()
         return
       case 'proposed': {
@@ -337,15 +338,15 @@ export class Member {
     })
   }
 
-  /** As in node/cluster/raft/group.ts. */
+  /** Transfers leadership away from a leader whose disk is stuck, as node/cluster/raft/group.ts does. */
   #handOver(): void {
     const to = this.raft.role === 'leader' ? successorOf(status(this.raft)) : undefined
     if (to !== undefined) this.feed({ kind: 'transfer', to })
   }
 
   /**
-   * @returns False when its version cannot read the snapshot: the member keeps its state, and applies nothing more in
-   * this life.
+   * Restores the state machine from a snapshot. @returns False if the member's version cannot read the snapshot. The
+   * member then keeps its state, and applies nothing more until it restarts.
    */
   #restore({ index, data }: Snapshot): boolean {
     try {
@@ -386,7 +387,7 @@ export class Member {
     this.#pending.delete(index)
     checks.applied(this, entry)
     if (pending === undefined) return
-    // Another leader's entry is at this index, so ours was not committed and never will be.
+    // An entry of another term at this index means that the member's proposal was not committed, and never will be.
     const isOurs = pending.term === entry.term
     pending.done(isOurs ? answerOf(applied, index) : refused('overwritten', this.raft.leader))
   }
@@ -408,7 +409,7 @@ function answerOf(applied: Applied<unknown> | undefined, index: number): Answer 
   return { kind: 'done', value: Number(applied.outcome.value), index }
 }
 
-/** The product's rule for raising the feature level (node/cluster/raft/feature-level.ts), on a simulated member. */
+/** Adapts a simulated member to the product's rule for raising the feature level (node/cluster/raft/feature-level.ts). */
 const raisedOf = (member: Member): ConstructorParameters<typeof GroupFeatureLevel>[0] => ({
   get role() {
     return member.raft.role

@@ -1,8 +1,8 @@
 /**
- * The network between the simulated cores, in two models. *Datagrams* serve the faults: each message may be lost,
- * repeated at once or much later, and overtaken. *Streams* serve WAN figures, because Raft runs over TCP: messages of
- * a connection arrive in order, a loss delays the message and everything behind it, and a long cut ends the
- * connection, which both ends learn.
+ * The network between the simulated cores, in two models. *Datagrams* are for fault injection: each message may be
+ * lost, repeated at once or much later, and overtaken. *Streams* are for measuring behaviour on a WAN, because Raft
+ * runs over TCP: messages of a connection arrive in order, a loss delays the message and everything behind it, and a
+ * long cut ends the connection, which both ends learn.
  *
  * Links connect hosts. Each direction can be blocked (a partition) or clogged (nothing arrives until later).
  */
@@ -13,7 +13,7 @@ export type Delay = {
   /** One-way latency in µs: at least `minUs`, and `meanUs` more on average. */
   readonly minUs: number
   readonly meanUs: number
-  /** Up to this much more, uniformly distributed. */
+  /** An additional delay of up to this length, uniformly distributed. */
   readonly spreadUs?: number
 }
 
@@ -21,25 +21,25 @@ export type NetworkRates = {
   readonly model: 'datagrams' | 'streams'
   readonly delay: Delay
   readonly loss: number
-  /** Probability of a copy, which has a delay of its own. */
+  /** The probability that a message is duplicated. The duplicate has a delay of its own. */
   readonly duplicate: number
-  /** Probability of a copy that arrives up to `replayUs` later, when it may be out of date. */
+  /** The probability that a message is replayed up to `replayUs` later, when it may be out of date. */
   readonly replay: number
   readonly replayUs: number
-  /** Datagrams: a message never overtakes another. */
+  /** Whether datagrams arrive in the order in which they were sent. */
   readonly ordered: boolean
 }
 
 type Link = {
   blocked: boolean
   cloggedUntilUs: number
-  /** Arrival of the newest message of the stream. */
+  /** The arrival time of the newest message on the link. */
   lastUs: number
   flying: number
-  /** Streams: since when it is blocked, and the messages that wait. */
+  /** The time since which the link is blocked. In the stream model, `held` has the messages that wait meanwhile. */
   blockedAtUs: number
   held: (() => void)[]
-  /** Another stream has replaced it. */
+  /** Whether a new connection has replaced this link, so that its messages in flight are lost. */
   ended: boolean
   delay: Delay | undefined
   loss: number | undefined
@@ -57,16 +57,16 @@ const newLink = (): Link => ({
   loss: undefined,
 })
 
-/** Messages in flight on a link. Further ones are lost, as in a full queue. */
+/** The most messages in flight on a link. Further messages are lost, as in a full queue. */
 const FLYING_MAX = 512
-/** TCP's first retransmission timeout: a round trip and this (Linux). */
+/** In Linux, TCP's first retransmission timeout is a round trip plus this time. */
 const RETRANSMIT_MIN_US = 200_000
-/** Retransmissions, each after twice the wait, before the connection is given up. */
+/** The number of retransmissions before a connection is given up. The wait doubles with each retransmission. */
 const RETRANSMITS_MAX = 5
 
 export class RaftNetwork {
   readonly rates: NetworkRates
-  /** Counted for the report. */
+  /** The numbers of messages sent and lost, for the report. */
   sent = 0
   lost = 0
   /** Called for both ends when a connection is given up. Streams only. */
@@ -74,7 +74,7 @@ export class RaftNetwork {
   readonly #timeline: Timeline
   readonly #dice: Random
   readonly #links: Link[][] = []
-  /** False in the liveness phase: no loss, repetition or blocks. */
+  /** Whether the network loses and repeats messages. It is false in the liveness phase. */
   #hostile = true
 
   constructor(timeline: Timeline, dice: Random, rates: NetworkRates) {
@@ -119,7 +119,7 @@ export class RaftNetwork {
     this.partition(hosts, isBlocked)
   }
 
-  /** @param arrive Runs at the arrival of each copy. */
+  /** Sends a message. @param arrive Runs at the arrival of each copy. */
   send(from: number, to: number, arrive: () => void): void {
     this.sent++
     const link = this.link(from, to)
@@ -128,7 +128,7 @@ export class RaftNetwork {
     const { loss, duplicate, replay, replayUs } = this.rates
     if (this.#hostile && duplicate > 0 && this.#dice.chance(duplicate))
       this.#fly(link, this.#delay(link), arrive)
-    // A late replay delays no other message: a network that keeps the order keeps that of first copies.
+    // A late replay delays no other message, because an ordered network keeps only the order of the original messages.
     if (this.#hostile && replay > 0 && this.#dice.chance(replay))
       this.#arrive(link, this.#timeline.nowUs + this.#dice() * replayUs, arrive)
     if (this.#hostile && this.#dice.chance(link.loss ?? loss)) return void this.lost++
@@ -156,7 +156,7 @@ export class RaftNetwork {
     })
   }
 
-  /** In order, without gaps, late. */
+  /** Sends a message over a stream, on which messages arrive in order and packet loss only delays them. */
   #stream(link: Link, from: number, to: number, arrive: () => void): void {
     const { nowUs } = this.#timeline
     const loss = this.#hostile ? (link.loss ?? this.rates.loss) : 0

@@ -42,7 +42,7 @@ const ACTIONS = {
 
 const LINES_MAX = 1_000_000
 
-/** `index` 0: its vote. */
+/** A message of a member to itself. An `index` of 0 stands for the member's vote for itself. */
 type Own = { readonly name: string; readonly term: number; readonly index: number; readonly msg: object }
 
 const lastIndexOf = ({ base, entries }: MemberView['before']): number => base + entries.length
@@ -58,7 +58,7 @@ export class RaftTrace {
   readonly #numbers = new Map<MemberId, string>()
   /** Messages of members to themselves that they have not received. */
   readonly #toSelf = new Map<MemberId, Own[]>()
-  /** Members that have had lines since their last Ready. */
+  /** The members for which trace lines were written since their last `Ready` line. */
   readonly #busy = new Set<MemberId>()
 
   init(m: MemberView): void {
@@ -68,7 +68,7 @@ export class RaftTrace {
     this.#busy.delete(m.id)
   }
 
-  /** Call after a step, before its effects are performed. */
+  /** Writes the trace lines of one step. Call it after the step, before the step's effects are performed. */
   stepped(m: MemberView, event: RaftEvent, effects: readonly RaftEffect[]): void {
     const { raft, before: was } = m
     if (event.kind === 'message') this.#received(m, event.message)
@@ -112,7 +112,7 @@ export class RaftTrace {
   #received(m: MemberView, message: Message): void {
     const name = SENT[message.kind]
     if (name === undefined || (message.kind === 'MsgSnap' && !message.last)) return
-    // The member ignored it: it has an older term, or asks for a vote while there is a leader.
+    // An ignored message gets no line. Such a message has an older term, or asks for a vote while there is a leader.
     if (message.term < m.before.term || m.raft.term < message.term) return
     this.#receive(m, name, this.#message(message))
   }
@@ -131,7 +131,7 @@ export class RaftTrace {
     )
   }
 
-  /** With the state before the message. */
+  /** Writes a `Receive` line, with the member's state from before the message. */
   #receive(m: MemberView, sent: string, msg: object): void {
     const { term, vote, role, commit, configuration } = m.before
     const { voters, votersOutgoing } = configuration
@@ -144,7 +144,7 @@ export class RaftTrace {
     })
   }
 
-  /** Entries that a leader has appended to its own log. */
+  /** Writes the lines for the entries that a leader has appended to its own log. */
   #appended(m: MemberView, state: object): void {
     const { raft, before: was } = m
     const from = lastIndexOf(was) + 1
@@ -229,7 +229,7 @@ export class RaftTrace {
     return members.map((id) => this.#number(id))
   }
 
-  /** 0 stands for no member. */
+  /** Returns a member's number in the trace. 0 stands for no member. */
   #number(id: MemberId): string {
     if (id === '') return '0'
     const known = this.#numbers.get(id) ?? String(this.#numbers.size + 1)

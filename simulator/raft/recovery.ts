@@ -19,13 +19,13 @@ const CHECK_US = 20_000
 type RecoveringGroup = {
   readonly group: Group
   readonly bounds: Bounds
-  /** Since the end of faults; undefined while there was no leader. */
+  /** The time from the end of faults until the group had a leader, or undefined while it has had none. */
   ledUs: number | undefined
   asked: boolean
   answered: boolean
 }
 
-/** From the end of faults until each group had a leader, and until all had recovered, in µs. */
+/** The times from the end of faults until every group had a leader, and until every group had recovered, in µs. */
 export type Recovery = { readonly leaderUs: number; readonly recoveredUs: number }
 
 /** Runs until all groups have recovered. @throws Violation when that takes too long. */
@@ -73,7 +73,7 @@ function boundsFor({ setup }: Simulation, group: Group): Bounds {
   })
 }
 
-/** Leaves a joint configuration that waits for it, and asks for a last write. */
+/** Leaves a joint configuration that is not left automatically, and requests one last write. */
 function finish(simulation: Simulation, each: RecoveringGroup): void {
   const { group } = each
   const leader = leaderOf(group)
@@ -93,7 +93,7 @@ function finish(simulation: Simulation, each: RecoveringGroup): void {
   ask()
 }
 
-/** The leader: of the members that believe they lead, the one in the newest term, if it votes. */
+/** Returns the member that believes it leads in the newest term, if that member is a voter. */
 function leaderOf(group: Group): Member | undefined {
   const [leader] = group.leaders()
   return leader !== undefined && isVoter(leader.raft.configuration, leader.id) ? leader : undefined

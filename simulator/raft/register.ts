@@ -22,14 +22,14 @@ const commandShape = tagged({
 export type Command = Of<typeof commandShape>
 
 const stateShape = record({ values: dictionary(counter, 64), digest: counter })
-/** 0 stands for a key that was never written. */
+/** The state of all registers. A key that was never written reads as 0. */
 export type Registers = Of<typeof stateShape>
 
 export const registers: Machine<Registers, Command> = {
   empty: () => ({ values: {}, digest: 1 }),
   state: codec('registers', stateShape),
   command: codec('register command', commandShape),
-  /** Answers with the value before. A `cas` took effect if that is the value it names. */
+  /** Applies a command and returns the key's previous value. A `cas` took effect if that value equals its `from`. */
   apply(state, command) {
     const found = state.values[command.key] ?? 0
     const value = command.kind !== 'cas' ? command.value : found === command.from ? command.to : found

@@ -24,7 +24,10 @@ export type RaftReport = {
   readonly figures: Readonly<Record<string, readonly number[]>>
 }
 
-/** @param cpuMs CPU time of this thread so far. A simulation has no clock of its own. */
+/**
+ * Runs a setup and returns its report. @param cpuMs Returns the CPU time that this thread has used so far. A simulation
+ * reads no real clock itself.
+ */
 export function runSetup(setup: Setup, cpuMs: () => number): { report: RaftReport; simulation: Simulation } {
   const before = cpuMs()
   const simulation = new Simulation(setup)
@@ -41,14 +44,14 @@ export function runTraced(setup: Setup): { simulation: Simulation; trace: RaftTr
   return { simulation, trace, why: attempt(() => simulation.run(player(setup))) }
 }
 
-/** The history up to the end, without checkers that end the run. */
+/** Runs a setup without checkers, so that no checker ends it early, and returns the clients' whole history. */
 export function wholeHistory(setup: Setup): History {
   const simulation = new Simulation(setup, [])
   attempt(() => simulation.run(player(setup)))
   return simulation.history
 }
 
-/** What the setup's scenario schedules. */
+/** Returns the function that schedules the events of the setup's scenario, if the setup has a scenario. */
 function player({ scenario }: Setup): ((simulation: Simulation) => void) | undefined {
   const named = scenario === undefined ? undefined : scenarioNamed(scenario)
   return named && ((simulation) => named.play(new Script(simulation, named.name)))

@@ -12,11 +12,11 @@ import type { Simulation } from './simulation.ts'
 export type RaftScenario = {
   readonly name: string
   readonly summary: string
-  /** Differences from the quiet setup (`still`). */
+  /** Returns the settings in which this scenario differs from the fault-free setup (`still`). */
   readonly world?: (seed: number) => Partial<Setup>
-  /** Takes more than a few seconds, and runs only in the long tier. */
+  /** Whether the scenario takes more than a few seconds, and so runs only in the long test tier. */
   readonly isLong?: true
-  /** Voters of the group; 5 by default. */
+  /** The number of voters in the group; 5 by default. */
   readonly voters?: number
   /** Schedules the events. */
   play(script: Script): void
@@ -56,7 +56,7 @@ export class Script {
     this.simulation.timeline.after(seconds * SECOND - this.simulation.timeline.nowUs, run)
   }
 
-  /** Runs `times` times, from `from` on. */
+  /** Calls `run` a number of `times`, first at second `from` and then every `seconds`. */
   every(from: number, seconds: number, times: number, run: (time: number) => void): void {
     for (let time = 0; time < times; time++) this.at(from + time * seconds, () => run(time))
   }
@@ -77,7 +77,7 @@ export class Script {
     return this.group.alive().filter((member) => member !== leader && member.host.up)
   }
 
-  /** Cuts pairs of hosts; `undefined` heals all. */
+  /** Cuts the links between the pairs of hosts for which `isCut` is true. Passing `undefined` heals all links. */
   cut(isCut: ((from: number, to: number) => boolean) | undefined): void {
     this.simulation.network.partition(
       this.hosts.map(({ number }) => number),
@@ -101,7 +101,7 @@ export class Script {
     change(host)
   }
 
-  /** Leaders that were elected since `seconds`. */
+  /** Returns the number of leaders that were elected since the virtual time `seconds`. */
   electedSince(seconds: number): number {
     return this.group.elected.filter(({ atUs }) => atUs >= seconds * SECOND).length
   }

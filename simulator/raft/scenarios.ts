@@ -14,7 +14,7 @@ const MINUTES = 2
 export const scenarioNamed = (name: string): RaftScenario | undefined =>
   SCENARIOS.find((each) => each.name === name)
 
-/** The setup of a scenario's seed, or of one with random faults without a scenario. */
+/** Returns the setup for a seed of the named scenario, or a setup with random faults if no scenario is named. */
 export function setupOf(scenario: string | undefined, seed: number, minutes: number | undefined): Setup {
   const named = scenario === undefined ? undefined : scenarioNamed(scenario)
   return named === undefined ? drawn(seed, minutes ?? MINUTES) : setupFor(named, seed)

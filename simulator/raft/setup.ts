@@ -20,7 +20,7 @@ import type { NetworkRates } from './network.ts'
 type PlannedFault = {
   readonly atUs: number
   readonly fault: FaultName
-  /** The fault has dice of its own, so it stays the same when earlier faults are left out. */
+  /** The fault's own random seed, so that the fault stays the same when earlier faults are left out. */
   readonly dice: number
 }
 
@@ -28,7 +28,7 @@ type GroupSetup = {
   readonly name: string
   /** Hosts that found the group, as voters. */
   readonly founders: readonly number[]
-  /** Hosts that changes may add. */
+  /** The hosts that membership changes may add to the group. */
   readonly spares: readonly number[]
   readonly clients: number
 }
@@ -47,28 +47,28 @@ export type Setup = {
   readonly network: NetworkRates
   readonly disk: DiskRates
   readonly clients: {
-    /** Between an answer and the next operation, on average. */
+    /** The mean time between an answer and the client's next operation. */
     readonly thinkUs: number
     readonly keys: number
     readonly reads: number
-    /** Whether clients repeat a write without an answer in their session. */
+    /** Whether clients retry an unanswered write within their session. */
     readonly retries: boolean
   }
   /** Leaders measure their links, and propose timing for the group. */
   readonly adaptive?: boolean
-  /** Sends every message through the codec; otherwise only those between hosts of different versions. */
+  /** Whether every message passes through the codec. Otherwise only messages between hosts of different versions do. */
   readonly codec: boolean
   /** All hosts start with the previous version. */
   readonly olderAtFirst?: boolean
   readonly faults: readonly PlannedFault[]
-  /** Faults strike until then. Afterwards every group must recover. */
+  /** The virtual time at which faults end. Afterwards every group must recover. */
   readonly safetyUs: number
 }
 
 /** The timing of a group until it has agreed on another. */
 export const PRODUCT_TIMING = { heartbeatTicks: HEARTBEAT_TICKS, electionTicks: ELECTION_TICKS }
 
-/** The bounds of random setups. */
+/** A millisecond and a second in µs, the unit of all times in a setup. */
 const MS = 1_000
 const SECOND = 1_000_000
 
@@ -117,12 +117,12 @@ export function drawn(seed: number, minutes: number): Setup {
     faults: drawnFaults(dice, safetyUs),
     safetyUs,
   }
-  // Dice of their own, so that the rest of the seed stays the same.
+  // The versions are drawn from a separate random stream, so that the rest of the seed's setup stays the same.
   const isUpgraded = world.faults.some(({ fault }) => fault === 'upgrade')
   return { ...world, olderAtFirst: isUpgraded && random(seed, 'versions').chance(0.6) }
 }
 
-/** A quiet world with one group, the base of scenarios. */
+/** Returns a fault-free setup with one group, on which scenarios are based. */
 export function still(seed: number, voters: number): Setup {
   const founders = Array.from({ length: voters }, (_, n) => n)
   return {
@@ -187,10 +187,7 @@ function drawnNetwork(dice: Random): NetworkRates {
   }
 }
 
-/**
- * Half of the kinds, each at a rate of its own. The last tenth of the time has no new faults, so that earlier ones can
- * play out.
- */
+/** Plans random faults until `safetyUs`. A seed uses about 60 % of the kinds of fault, each at a rate of its own. */
 function drawnFaults(dice: Random, safetyUs: number): PlannedFault[] {
   const planned: PlannedFault[] = []
   for (const { name, everySeconds } of FAULTS) {

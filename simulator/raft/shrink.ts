@@ -9,10 +9,13 @@ const TRIES_MAX = 150
 
 export type Shrunk = { readonly setup: Setup; readonly why: string; readonly tries: number }
 
-/** The broken rule, without the observation. */
+/** Returns the name of the broken rule from a failure's text. */
 const rule = (why: string): string => why.split(':')[0] ?? ''
 
-/** @param attempt Runs a setup. Returns why it failed, empty if it held, and when it ended. */
+/**
+ * Returns the smallest setup found that breaks the same rule. @param attempt Runs a setup, and returns when the run
+ * ended and why it failed, which is empty if it passed.
+ */
 export function shrink(
   setup: Setup,
   why: string,
@@ -60,7 +63,7 @@ const SIMPLER: readonly ((setup: Setup) => Setup | undefined)[] = [
   (setup) => ({ ...setup, clients: { ...setup.clients, keys: 1 } }),
 ]
 
-/** Zeller's ddmin over the list of faults. */
+/** Minimises the list of faults with Zeller's ddmin algorithm. */
 function fewerFaults(best: () => Setup, holds: (next: Setup) => boolean): void {
   for (let parts = 2; best().faults.length > 0;) {
     const { faults } = best()

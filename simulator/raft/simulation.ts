@@ -40,7 +40,7 @@ export class Simulation {
   /** How often each kind of fault struck. */
   readonly struck: Record<string, number> = {}
   recovery: Recovery | undefined
-  /** Registers whose history was too wide to search. */
+  /** The number of registers whose history had too many concurrent operations to check for linearizability. */
   unjudged = 0
   /** Measurements of the scenario. */
   readonly figures: Record<string, number[]> = {}
@@ -49,7 +49,10 @@ export class Simulation {
   #allowed = true
   #value = 1
 
-  /** @param checkers With none the run continues whatever happens, for another judge. */
+  /**
+   * @param checkers With an empty list, the run continues whatever happens, so that an external checker can judge its
+   * history.
+   */
   constructor(setup: Setup, checkers: readonly Checker[] = CHECKERS) {
     this.setup = setup
     const { seed, tickUs, disk, network } = setup
@@ -81,7 +84,10 @@ export class Simulation {
     )
   }
 
-  /** @param play Schedules events beside the planned faults. @throws Violation, or whatever a core throws. */
+  /**
+   * Runs the safety and liveness phases, and checks the history. @param play Schedules events beside the planned
+   * faults. @throws Violation, or whatever a core throws.
+   */
   run(play?: (simulation: Simulation) => void): void {
     this.begin()
     play?.(this)
@@ -103,7 +109,7 @@ export class Simulation {
     }
   }
 
-  /** Strikes with one fault now. */
+  /** Injects one fault now. */
   strike(name: FaultName, dice: Random = this.#dice): void {
     const row = FAULTS.find((each) => each.name === name)
     if (!this.#allowed || row === undefined) return
@@ -115,7 +121,7 @@ export class Simulation {
     for (const { checks } of this.groups) checks.full()
   }
 
-  /** Each value is written once. */
+  /** Returns a new value for a write. Each value is written only once in a simulation. */
   nextValue(): number {
     return this.#value++
   }
@@ -135,7 +141,7 @@ export class Simulation {
       .map(({ atUs, line }) => `${(atUs / SECOND).toFixed(6).padStart(12)} ${line()}`)
   }
 
-  /** One line for each member. */
+  /** Returns one line that describes the state of each member. */
   states(): string[] {
     return this.groups.flatMap((group) =>
       [...group.members.values()].map(({ id, gone, host, raft, machineIndex }) => {
@@ -162,7 +168,7 @@ export class Simulation {
     for (const member of host.members.values()) member.group.restart(member)
   }
 
-  /** Stops the host. The version takes effect with its next start. */
+  /** Stops a host and sets its version, which takes effect at the next start. */
   install(host: Host, version: Host['version']): void {
     if (host.up) this.crash(host, false)
     host.version = version

@@ -5,7 +5,7 @@
  */
 export class Timeline {
   nowUs = 0
-  /** Events that have run. */
+  /** The number of events that have run. */
   steps = 0
   readonly #at: number[] = []
   readonly #order: number[] = []

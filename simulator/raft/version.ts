@@ -9,7 +9,7 @@ import type { Codec } from '../../protocols/codec.ts'
 import { type Command, registers, type Registers } from './register.ts'
 
 export type Version = {
-  /** The newest feature that it knows. */
+  /** The newest feature level that this version knows. */
   readonly known: number
   readonly machine: Machine<Registers, Command>
   readonly states: Codec<Envelope<Registers>>
@@ -18,7 +18,7 @@ export type Version = {
 }
 
 const KNOWN_BEFORE = FEATURE_LEVEL - 1
-/** Bytes that no codec reads. */
+/** Bytes that every codec refuses, which stand in for an entry that the older version cannot read. */
 const NOTHING = Uint8Array.of(0xc1)
 
 const before: Machine<Registers, Command> = {

@@ -15,7 +15,7 @@ import type { Member } from './member.ts'
 import type { Simulation } from './simulation.ts'
 
 const LOOK_US = 1_000_000
-/** Weight of a new round trip in the smoothed one. */
+/** The weight of a new sample in the smoothed round-trip time. */
 const GAIN = 0.2
 /** As in the product: a member that lacks this many entries still counts as caught up. */
 const BEHIND_MAX = 256
@@ -25,11 +25,11 @@ const SIGHT_US = 5_000_000
 export class Placing {
   readonly #simulation: Simulation
   readonly #group: Group
-  /** Smoothed, in ms, by the measuring member. */
+  /** The smoothed round trips in ms, keyed by the measuring member and then by the other peer. */
   readonly #rttMs = new Map<MemberId, Record<string, number>>()
   /** When each member last heard each other one. */
   readonly #heardUs = new Map<string, number>()
-  /** Of leaders. */
+  /** The voter-selection state of each member that currently leads. */
   readonly #roles = new Map<MemberId, Roles>()
   /** Performed effects, in order. */
   readonly done: { readonly atUs: number; readonly effect: Effect }[] = []

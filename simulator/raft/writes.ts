@@ -1,6 +1,7 @@
 /**
- * The writes of a simulated member in one life, and the messages that wait for them, with the promises of
- * node/cluster/raft/log-writer.ts. A failed write is tried again until it succeeds, and a leader that cannot write is told so.
+ * The writes of a simulated member between two restarts, and the messages that wait for them, with the promises of
+ * node/cluster/raft/log-writer.ts. A failed write is tried again until it succeeds, and a leader that cannot write is
+ * told so.
  */
 import type { Message } from '../../protocols/raft/messages.ts'
 import { isStuck, newWatch, STUCK_LOOK_MS } from '../../protocols/raft/stuck-leader.ts'
@@ -8,23 +9,23 @@ import type { StoreEffect } from './disk.ts'
 
 type Hooks = {
   write(effect: StoreEffect, done: (ok: boolean) => void): void
-  /** Runs while the process lives and is awake. */
+  /** Calls `run` after a delay, once the process is not suspended. The call is dropped if the process has ended. */
   after(delayUs: number, run: () => void): void
   whenAwake(run: () => void): void
   send(message: Message): void
   stored(token: number): void
-  /** The same write has been in progress for long. Called at every check. */
+  /** Reports that the same write has been in progress for too long. It is called again at every check. */
   stuck(): void
 }
 
-/** The product waits a second. */
+/** The delay before a failed write is retried. The product waits a whole second. */
 const WRITE_AGAIN_US = 300_000
 
 export class Writes {
-  /** The newest try failed. */
+  /** Whether the latest attempt to write has failed. */
   failing = false
   readonly #hooks: Hooks
-  /** By the token of the write. */
+  /** The messages that wait for each write, keyed by the write's token. */
   readonly #waiting = new Map<number, Message[]>()
   readonly #watch = newWatch()
   #looking = false
@@ -34,7 +35,7 @@ export class Writes {
     this.#hooks = hooks
   }
 
-  /** Ends with the life of the member. */
+  /** Stops all retries and callbacks, when the member's process ends. */
   end(): void {
     this.#ended = true
   }

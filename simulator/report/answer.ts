@@ -1,18 +1,18 @@
-/** The answer in sentences, and the words that the report on a page and that in a terminal share. */
+/** Phrases the result of a study in sentences, and has the wording that the HTML report and the terminal report share. */
 import { shellWords } from '../../node/endpoints/status/page/markup.ts'
 import { many } from '../../node/endpoints/status/page/phrases.ts'
 import { type Measure, medianOf, type StudyResult, worstOf } from '../study/result.ts'
 import { upper } from './curves.ts'
 import { figure, type Scale, scaleOf, withUnit } from './figures.ts'
 
-/** What a measure says in one line. */
+/** The one-line summary of a measure over all runs. */
 export type Summary = {
   readonly label: string
   readonly scale: Scale
-  /** With their units. */
+  /** The median and the worst value, formatted with their units. */
   readonly median: string
   readonly worst: string
-  /** Runs in which it did not happen before their end. */
+  /** The number of runs that ended before the measured event happened. */
   readonly missing: number
 }
 
@@ -30,10 +30,10 @@ export function summaryOf(measure: Measure): Summary {
   }
 }
 
-/** How many of the most important measures the answer names: more are not kept in mind. */
+/** The number of measures that the answer names, the most important first. A reader would not keep more in mind. */
 const ANSWERED = 3
 
-/** Full sentences, the most important first. */
+/** Returns the study's answer as full sentences, the most important first. */
 export const answerOf = ({ measures }: StudyResult): string[] => measures.slice(0, ANSWERED).map(sentenceOf)
 
 function sentenceOf(measure: Measure): string {
@@ -54,21 +54,21 @@ function sentenceOf(measure: Measure): string {
   return `${begin}, and ${worst} ${measure.better === 'neither' ? 'at most' : `in the worst of ${runs} runs`}.`
 }
 
-/** `40 sites, 120 peers, 300 VMs` */
+/** Describes the size of the network, for example as `40 sites, 120 peers, 300 VMs`. */
 export const networkOf = ({ network: { peers, sites, vms } }: StudyResult): string =>
   [many(sites, 'site'), many(peers, 'peer'), many(vms, 'VM')].join(', ')
 
-/** `20 runs with seeds 1 to 20` */
+/** Describes the runs, for example as `20 runs with seeds 1 to 20`. */
 export function runsOf({ firstSeed, seeds, wanted }: StudyResult): string {
   const range = seeds > 1 ? `seeds ${firstSeed} to ${firstSeed + seeds - 1}` : `seed ${firstSeed}`
   return `${seeds < wanted ? `${seeds} of ${wanted} runs` : many(seeds, 'run')} with ${range}`
 }
 
-/** `Godwit 0.1.0, commit 1a2b3c4` */
+/** Describes the version, for example as `Godwit 0.1.0, commit 1a2b3c4`. */
 export const versionOf = ({ commit, version }: StudyResult): string =>
   `Godwit ${version}${commit === '' ? '' : `, commit ${commit}`}`
 
-/** What to type to get the same figures again. */
+/** Returns the command that reproduces the study's figures. */
 export function commandOf({ files, firstSeed, network, question, seeds, target }: StudyResult): string {
   const [plan] = files
   const input = plan === undefined ? ['--peers', String(network.peers)] : [plan.name]
@@ -86,11 +86,11 @@ export function commandOf({ files, firstSeed, network, question, seeds, target }
   ])
 }
 
-/** `in 18 of 20 runs`; empty when all agree and there is nothing to weigh. */
+/** Says how many runs agree, for example `in 18 of 20 runs`. The text is empty for a study with a single run. */
 export const agreement = (agreeing: number, { seeds }: StudyResult): string =>
   seeds === 1 ? '' : agreeing === seeds ? `in all ${figure(seeds)} runs` : `in ${agreeing} of ${seeds} runs`
 
-/** Holds for every question. What one question leaves out is among its checks. */
+/** The assumptions that hold for every study. The limits of one particular study are listed among its checks. */
 export const ASSUMPTIONS: readonly string[] = [
   'Each peer runs the code of Godwit itself. Network, disks, clocks and guests are simulated.',
   'All peers of a site share its uplink. A lost packet delays what follows it, as with TCP.',

@@ -3,7 +3,7 @@ import { clean } from '../../node/base/text.ts'
 import type { Comparison } from './comparison.ts'
 import { listed, type Terminal, wrapped } from './text.ts'
 
-/** Of the input; the page has all. */
+/** The most changed lines of an input file that the terminal shows. The HTML page has all changed lines. */
 const LINES_MAX = 20
 
 export async function compareText(

@@ -7,12 +7,12 @@ import { STUDY } from './data-files.ts'
 import { explained } from './file-errors.ts'
 import { parseStudy } from './read-study.ts'
 
-/** @param paths Two folders of reports, or their study.json. */
+/** Compares two reports. Each of `a` and `b` is the path of a report's folder, or of its study.json. */
 export async function compareReports(a: string, b: string): Promise<Comparison> {
   return compare(await readSide(a), await readSide(b))
 }
 
-/** Larger ones do not fit into a string of Node. */
+/** The largest study.json that is read. A larger file does not fit into a Node string. */
 const BYTES_MAX = 512 * 1024 ** 2 - 1024
 
 async function readSide(path: string): Promise<Side> {

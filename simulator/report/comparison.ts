@@ -1,4 +1,7 @@
-/** Compares two answers to one question: what differs by more than the spread over their seeds, and what was different in the input. */
+/**
+ * Compares two results of the same study. It finds the measures that differ by more than their spread over the seeds,
+ * and the differences in the input.
+ */
 import { diff } from 'node:util'
 import { GodwitError } from '../../protocols/errors.ts'
 import { type Measure, medianOf, type StudyResult } from '../study/result.ts'
@@ -6,7 +9,7 @@ import { networkOf, NEVER, runsOf } from './answer.ts'
 import { figure, type Scale, scaleOf, withUnit } from './figures.ts'
 import { isClear } from './spread.ts'
 
-/** `name`: as it was typed, such as the folder of the report. */
+/** One of the two compared reports. `name` is the path that the user typed, such as the report's folder. */
 export type Side = { readonly name: string; readonly study: StudyResult }
 
 export type Verdict = 'better' | 'worse' | 'other' | 'same' | 'unclear'
@@ -17,29 +20,37 @@ export type Compared = {
   readonly scale: Scale
   readonly medianA: string
   readonly medianB: string
-  /** Of B to A: as it is, and as a share of A. Empty when one has no median, or A is 0. */
+  /**
+   * The change of the median from A to B, with its unit. `share` is the same change as a percentage of A. Both are
+   * empty if a side has no median, and `share` is also empty if A is 0.
+   */
   readonly difference: string
   readonly share: string
-  /** Of B. */
+  /** How B compares with A. */
   readonly verdict: Verdict
 }
 
 export type Comparison = {
   readonly a: Side
   readonly b: Side
-  /** In sentences, the best first. */
+  /** The result in sentences, with improvements first. */
   readonly answer: readonly string[]
-  /** What to know before the figures are trusted. */
+  /** Caveats that a reader should know before trusting the figures. */
   readonly notes: readonly string[]
   readonly rows: readonly Compared[]
   readonly files: readonly ChangedFile[]
 }
 
-/** Its changed lines, each with `-` of A or `+` of B. undefined: too many to list. */
+/**
+ * An input file's changed lines, marked with `-` for A and `+` for B. `lines` is undefined if the file is too long to
+ * compare.
+ */
 type ChangedFile = { readonly name: string; readonly lines: readonly string[] | undefined }
 
 /**
- * The newer one, or the plan under discussion, is B. Throws USAGE when the two answer different questions: their figures would mean different things. */
+ * Compares two reports, of which B is the newer report or the plan under discussion. Throws USAGE when they answer
+ * different questions, because their figures would mean different things.
+ */
 export function compare(a: Side, b: Side): Comparison {
   if (a.study.question !== b.study.question)
     throw new GodwitError({
@@ -118,7 +129,7 @@ function answerOf(rows: readonly Compared[]): string[] {
   ]
 }
 
-/** With fewer runs on a side no difference can be told from luck. */
+/** The fewest runs that each report needs for a difference to be distinguishable from chance. */
 const RUNS_MIN = 6
 
 function notesOf(a: Side, b: Side): string[] {
@@ -151,11 +162,11 @@ function notesOf(a: Side, b: Side): string[] {
   ].filter((note) => note !== false)
 }
 
-/** To compare more lines takes seconds, and nobody reads the result. */
+/** The most lines of an input file that are compared. Comparing more takes seconds, and nobody reads the result. */
 const LINES_MAX = 1_000
 
 function changesOf(a: StudyResult, b: StudyResult): ChangedFile[] {
-  // The first file is the network, whatever it is called.
+  // The first file of each report describes the network, so those two files are compared whatever their names are.
   const pairs = new Map([[a.files[0]?.name ?? '', b.files[0]]])
   for (const { name } of a.files.slice(1))
     pairs.set(

@@ -2,7 +2,10 @@
 import { csvText } from '../../node/base/csv.ts'
 import type { StudyResult } from '../study/result.ts'
 
-/** An empty cell: it did not happen before the end of the run. */
+/**
+ * Returns the measures as CSV, with one row for each run. An empty cell means that the run ended before the measured
+ * event happened.
+ */
 export const measuresCsv = ({ firstSeed, measures, seeds }: StudyResult): string =>
   csvText([
     ['seed', ...measures.map(({ key }) => key)],
@@ -12,7 +15,7 @@ export const measuresCsv = ({ firstSeed, measures, seeds }: StudyResult): string
     ]),
   ])
 
-/** A column for each series, as spreadsheets draw them. */
+/** Returns the time series as CSV, with one column for each series, which is the layout that spreadsheets plot. */
 export function seriesCsv({ series }: StudyResult): string {
   const columns = series.map(
     ({ stepS, values }) => new Map(values.map((value, at) => [secondsOf(at, stepS), value])),
@@ -27,5 +30,5 @@ export function seriesCsv({ series }: StudyResult): string {
   ])
 }
 
-/** 0.1 × 3 is 0.3 here. */
+/** Returns the time of a sample, rounded to remove floating-point error, so that 0.1 × 3 gives 0.3. */
 const secondsOf = (at: number, stepS: number): number => Number((at * stepS).toPrecision(12))

@@ -1,4 +1,4 @@
-/** Values over time: which series matter most, and few enough points for a plot. */
+/** Prepares time series for plots: it groups and ranks them, and reduces their number of points. */
 import type { StudyResult } from '../study/result.ts'
 import { largest } from './figures.ts'
 
@@ -7,7 +7,7 @@ export type Group = {
   readonly key: string
   readonly title: string
   readonly unit: string
-  /** Those with the highest peaks first. */
+  /** The group's series, those with the highest peaks first. */
   readonly curves: readonly Curve[]
   readonly lengthS: number
   readonly peak: number
@@ -65,7 +65,10 @@ function curveOf({ name, stepS, values }: StudyResult['series'][number]): Curve 
   }
 }
 
-/** Joins neighbours, and keeps the highest of them: a mean would hide the peaks that fill a link. */
+/**
+ * Downsamples a series to at most `pointsMax` points. It keeps the maximum of neighbouring values, because a mean would
+ * hide the peaks that fill a link.
+ */
 export function thinned({ stepS, values }: Curve, pointsMax: number): Pick<Curve, 'stepS' | 'values'> {
   const joined = Math.ceil(values.length / pointsMax)
   if (joined <= 1) return { stepS, values }

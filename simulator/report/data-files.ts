@@ -1,4 +1,4 @@
-/** The files of a report beside its page. The page has links to them, for whoever gets nothing else. */
+/** The data files that accompany a report's page. The page also embeds them as links, for readers who get only the page. */
 import { jsonText } from '../../node/base/text.ts'
 import type { StudyResult } from '../study/result.ts'
 import { measuresCsv, seriesCsv } from './csv.ts'

@@ -1,11 +1,17 @@
-/** Numbers as operators read them: one unit for all that are compared, no more digits than tell something, round numbers on axes. */
+/**
+ * Formats numbers for operators: one unit for all values that are compared, only significant digits, and round numbers
+ * on axes.
+ */
 
-/** A unit for values up to a certain size. `size`: how many of the measured unit it has. */
+/** A unit in which values are shown. `size` is its size in the measured unit, such as 60 for minutes. */
 export type Scale = { readonly unit: string; readonly size: number }
 
 type Step = Scale & { readonly from: number }
 
-/** The larger unit once the smaller one would need five digits, or more minutes than one counts. */
+/**
+ * The larger units for each measured unit. A larger unit applies once the smaller unit would need five digits, or an
+ * unwieldy number of seconds or minutes.
+ */
 const LARGER: Readonly<Record<string, readonly Step[]>> = {
   s: [
     { unit: 'min', size: 60, from: 1_200 },
@@ -38,7 +44,7 @@ export function largest(values: Iterable<number | null>): number {
   return most
 }
 
-/** Without its unit: 0.42, 4.2, 42, 1,200. */
+/** Formats a number without its unit, for example as 0.42, 4.2, 42 or 1,200. */
 export function figure(value: number, { size }: Scale = { unit: '', size: 1 }): string {
   const scaled = value / size
   const digits = Math.abs(scaled) >= 99.95 ? 0 : Math.abs(scaled) >= 0.995 ? 1 : 2
@@ -46,17 +52,17 @@ export function figure(value: number, { size }: Scale = { unit: '', size: 1 }): 
   return scaled.toLocaleString('en', { minimumFractionDigits: places, maximumFractionDigits: places })
 }
 
-/** A number and its unit stay on one line. */
+/** Formats a number with its unit, joined by a non-breaking space. */
 export const withUnit = (value: number, scale: Scale): string =>
   `${figure(value, scale)}${scale.unit === '' ? '' : `\u00a0${scale.unit}`}`
 
 const STEPS = [1, 2, 5, 10]
-/** Minutes and hours are divided by other numbers than metres. */
+/** The tick intervals of a time axis in seconds, which divide minutes and hours evenly. */
 const STEPS_OF_TIME = [
   0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 43_200, 86_400,
 ]
 
-/** Round numbers from 0 on, in at most `count` steps; the last is `most` or more. In the measured unit. */
+/** Returns round axis ticks in the measured unit, from 0 in at most `count` steps. The last tick is at least `most`. */
 export function ticksOf(most: number, count: number, scale: Scale): number[] {
   if (most <= 0) return [0, scale.size]
   const least = most / count

@@ -12,7 +12,10 @@ const REASONS: Readonly<Record<string, string>> = {
   EEXIST: 'is not a folder',
 }
 
-/** Names what was typed, not a temporary file. Other errors are passed on as they are. */
+/**
+ * Converts a known file system error into an IO error that names the path the user typed, not a temporary file. Other
+ * errors are returned unchanged.
+ */
 export function explained(error: unknown, path: string): unknown {
   const why = REASONS[(error as NodeJS.ErrnoException).code ?? '']
   return why === undefined ? error : new GodwitError({ code: 'IO', path, why })

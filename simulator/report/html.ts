@@ -19,12 +19,15 @@ import { figure, type Scale, scaleOf, withUnit } from './figures.ts'
 import { linesOf, page, section } from './page.ts'
 import { chart, LINES, type Mark, small, strip } from './plots.ts'
 
-/** Rows of a table on the page. The files have all; longer tables are not read, and slow a telephone down. */
+/**
+ * The most rows of a table on the page. The data files have all rows. Longer tables are not read, and slow a phone
+ * down.
+ */
 const ROWS_MAX = 200
 
 const SECONDS: Scale = { unit: 's', size: 1 }
 
-/** @param style The text of look.css and report.css. */
+/** Returns the HTML page of a report. @param style The text of look.css and report.css. */
 export function reportPage(study: StudyResult, style: string): string {
   const groups = groupsOf(study.series)
   return page(
@@ -176,10 +179,13 @@ function overTime(group: Group, { moments, series }: StudyResult): Markup {
   )
 }
 
-/** What a mean rate carries in a run. */
+/** Returns the megabytes that a series in kbit/s adds up to over a run. */
 const megabytes = ({ mean, stepS, values }: Curve): number => ((mean ?? 0) * stepS * values.length) / 8_000
 
-/** For links that are paid by the amount. */
+/**
+ * Returns the unit for the column of total traffic, which matters on metered links, or undefined if the series are not
+ * rates.
+ */
 const totalOf = ({ curves, unit }: Group): Scale | undefined =>
   unit === 'kbit/s' ? scaleOf('MB', curves.map(megabytes)) : undefined
 
@@ -195,11 +201,14 @@ function curveRow(curve: Curve, at: number, group: Group, scale: Scale, total: S
   </tr>`
 }
 
-/** Closer than this share of the plot their numbers would touch; on a telephone, than the second. */
+/**
+ * The smallest distance between two event labels, as a fraction of the plot's width, at which they do not touch.
+ * APART_NARROW is the same for a phone.
+ */
 const APART = 0.035
 const APART_NARROW = 0.14
 
-/** The numbers of what happened; neighbours share one label, such as 3–5. */
+/** Returns the numbered labels of events above a plot. Events that are close together share one label, such as 3–5. */
 function marksOf(moments: StudyResult['moments'], lengthS: number): Mark[] {
   const marks: { atS: number; first: number; last: number }[] = []
   for (const [at, { atS }] of moments.slice(0, ROWS_MAX).entries()) {
@@ -269,10 +278,13 @@ const input = (study: StudyResult): Markup =>
       )}`,
   )
 
-/** Browsers save links of up to 2 MiB. */
+/** The longest data URL that is embedded. Browsers save links of up to 2 MiB. */
 const LINK_MAX = 2_000_000
 
-/** Whoever gets only the page has the other files of the report as well. */
+/**
+ * Returns download links that embed the report's data files, so that a reader who gets only the page has those files
+ * too.
+ */
 function downloads(study: StudyResult): Hole {
   const links = DATA_FILES.map(({ name: file, text, type }) => ({
     file,

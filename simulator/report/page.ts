@@ -1,7 +1,10 @@
 /** What the pages of all reports have in common. */
 import { html, type Hole, Markup, put } from '../../node/endpoints/status/page/markup.ts'
 
-/** @param style The text of look.css and report.css. Nothing in the page may load or run anything, whatever a site is called. */
+/**
+ * Wraps a body in an HTML page. Its content security policy keeps the page from loading or running anything, whatever a
+ * site is called. @param style The text of look.css and report.css.
+ */
 export function page(title: string, style: string, body: Markup): string {
   return put(
     html`<!doctype html>
@@ -32,7 +35,7 @@ export const section = (id: string, title: Hole, body: Hole): Markup =>
     ${body}
   </section>`
 
-/** Text with its line breaks. */
+/** Escapes a text for HTML and keeps its line breaks. */
 export const linesOf = (text: string): Markup =>
   new Markup(
     text

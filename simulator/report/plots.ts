@@ -7,10 +7,10 @@ import { figure, largest, type Scale, scaleOf, ticksOf, withUnit } from './figur
 const px = (value: number): string => value.toFixed(1).replace(/\.0$/, '')
 
 const STRIP = { width: 250, height: 34, side: 8, room: 24, y: 10, missing: 36 }
-/** Dots on the same place are drawn this often, so that many look darker than one. */
+/** The most dots that are drawn at the same position, so that many runs look darker than one run. */
 const DOTS_MAX = 3
 
-/** What the plots of one measure share, so that two simulations can be compared by eye. */
+/** The axis that the plots of one measure share, so that two simulations can be compared by eye. */
 type Frame = { readonly scale: Scale; readonly ticks: readonly number[]; readonly right: number }
 
 export function frameOf(measures: readonly Measure[]): Frame {
@@ -20,7 +20,10 @@ export function frameOf(measures: readonly Measure[]): Frame {
   return { scale, ticks: ticksOf(largest(values), 4, scale), right: STRIP.width - STRIP.room - missing }
 }
 
-/** One dot for each run, from 0 on; a line at the median; a cross for runs in which it did not happen. */
+/**
+ * Draws a strip plot on an axis from 0. It has a dot for each run, a line at the median, and a cross for runs in which
+ * the measured event did not happen.
+ */
 export function strip(measure: Measure, { right, scale, ticks }: Frame = frameOf([measure])): Markup {
   const { height, side, width, y } = STRIP
   const known = measure.values.filter((value) => value !== null)
@@ -47,19 +50,26 @@ export function strip(measure: Measure, { right, scale, ticks }: Frame = frameOf
   </svg>`
 }
 
-/** Lines that are told apart by colour. More are a tangle: the others are grey, and have their own small plots in the table. */
+/**
+ * The number of series that get their own colour. More colours would be a tangle, so further series are grey and have
+ * their own small plots in the table.
+ */
 export const LINES = 4
 const POINTS = 400
-/** Each is drawn once more in the table. */
+/** The most points of a grey line, and of the small plot that each series has in the table. */
 const POINTS_SMALL = 120
 
 const CHART = { width: 1_000, height: 260, top: 6, labels: 17 }
 
-/** `close`: left out where the plot is narrow, because the number before it would cover it. */
+/**
+ * The label of an event above a plot. A `close` label is hidden in a narrow plot, where the previous label would cover
+ * it.
+ */
 export type Mark = { readonly atS: number; readonly label: string; readonly close: boolean }
 
 /**
- * The series of a group over time. Lines stretch with the page and text does not, so axes and names are pictures beside that of the lines.
+ * Draws the series of a group over time. Lines stretch with the page and text must not, so the axes and names are
+ * separate SVG elements.
  */
 export function chart(group: Group, marks: readonly Mark[]): Markup {
   const { height, top, width } = CHART
@@ -102,7 +112,7 @@ export function chart(group: Group, marks: readonly Mark[]): Markup {
 
 const share = (part: number): string => `${px(100 * part)}%`
 
-/** Every second one is left out where the plot is narrow. */
+/** Returns the labels of the time axis. Every second label is hidden in a narrow plot. */
 function timesOf(lengthS: number): Markup[] {
   const scale = scaleOf('s', [lengthS])
   const ticks = ticksOf(lengthS, 6, scale).filter((tick) => tick <= lengthS * 1.001)
@@ -121,7 +131,7 @@ function timesOf(lengthS: number): Markup[] {
 
 type Area = { readonly width: number; readonly lengthS: number; readonly y: (value: number) => number }
 
-/** A line with a gap where nothing is known. */
+/** Returns the SVG path of a series, with a gap where values are unknown. */
 function lineOf(curve: Curve, pointsMax: number, { lengthS, width, y }: Area): string {
   const { stepS, values } = thinned(curve, pointsMax)
   const at = (index: number): string => px((((index + 0.5) * stepS) / lengthS) * width)
@@ -130,14 +140,14 @@ function lineOf(curve: Curve, pointsMax: number, { lengthS, width, y }: Area): s
     .map((value, index) => {
       const begin = isDrawing ? 'L' : 'M'
       isDrawing = value !== null
-      // A line of one point has no length, and would not be seen.
+      // Each segment begins with a tiny stroke, because a segment of one point would have no length and be invisible.
       return value === null ? '' : `${begin}${at(index)} ${px(y(value))}${begin === 'M' ? 'h.1' : ''}`
     })
     .join('')
 }
 
 const NAME_MAX = 16
-/** Without half a character at the end. */
+/** Truncates a long name without splitting a surrogate pair. */
 const shorten = (name: string): string =>
   name.length > NAME_MAX
     ? `${name
@@ -146,7 +156,7 @@ const shorten = (name: string): string =>
         .replace('\ufffd', '')}…`
     : name
 
-/** Beside the ends of their lines, as near as they may be without touching. */
+/** Draws the names of the series beside the ends of their lines, as near as possible without overlapping each other. */
 function names(curves: readonly Curve[], y: (value: number) => number): Markup[] {
   const { height, labels, top } = CHART
   const ends = curves
@@ -167,12 +177,12 @@ function names(curves: readonly Curve[], y: (value: number) => number): Markup[]
   })
 }
 
-/** A series alone, on the same axes as all others of its group. */
+/** Draws a small plot of one series, on the same axes as all other series of its group. */
 export function small(curve: Curve, { lengthS, peak }: Group): Markup {
   const [width, height] = [POINTS_SMALL, 22]
   const y = (value: number): number => height - (value / Math.max(peak, 1e-9)) * (height - 1)
   const line = lineOf(curve, POINTS_SMALL, { width, lengthS: Math.max(lengthS, 1e-9), y })
-  // Down to the axis where a part ends, and back to where it began.
+  // Each segment is closed for filling: down to the axis at its end, and back to where it began.
   const filled = line.replaceAll(/M([\d.]+) [^M]*/g, (part, from: string) => `${part}V${height}H${from}Z`)
   return html`<svg
     class="small"

@@ -1,11 +1,11 @@
-/** Reads a study.json, also one that was damaged, or that another program wrote. */
+/** Parses and validates a study.json, which may be damaged or may come from another program. */
 import { GodwitError } from '../../protocols/errors.ts'
 import { integer, list, number, oneOf, optional, record, type Shape, text } from '../../protocols/shape.ts'
 import type { StudyResult } from '../study/result.ts'
 
 const ANY = number(-Number.MAX_VALUE, Number.MAX_VALUE)
 const COUNT = integer(0, Number.MAX_SAFE_INTEGER)
-/** What a file may hold that fits into memory; it only keeps a damaged one from being taken for a report. */
+/** The bound on every list and text. It is generous, and only keeps a damaged file from being taken for a report. */
 const MANY = 10_000_000
 const TEXT = text(MANY, 0)
 
@@ -14,7 +14,7 @@ const orNull =
   (value, at, level) =>
     value === null ? null : shape(value, at, level)
 
-/** Checked before the rest. */
+/** The shape of `format`, which accepts anything because `parseStudy` checks that field first. */
 const ONE: Shape<1> = () => 1
 
 const STUDY = record({
@@ -51,7 +51,10 @@ const STUDY = record({
   ),
 })
 
-/** @param path Where the text came from. Throws USAGE with the reason in one sentence. */
+/**
+ * Parses the text of a study.json. Throws USAGE with the reason in one sentence. @param path The file's path, for error
+ * messages.
+ */
 export function parseStudy(json: string, path: string): StudyResult {
   let value: unknown
   try {

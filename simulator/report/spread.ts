@@ -1,10 +1,11 @@
 /**
- * Whether two simulations differ by more than the luck of their seeds: the rank test of Mann and Whitney, which needs no idea of how the
- * values are distributed, and ranks what did not happen behind every number.
+ * Tests whether two simulations differ by more than the chance of their seeds. It uses the Mann-Whitney rank test,
+ * which assumes no distribution of the values. A run in which the measured event did not happen ranks as worse than
+ * every number.
  */
 import type { Measure } from '../study/result.ts'
 
-/** Luck alone would give such a difference in less than 1 of 100 comparisons. */
+/** The z-score above which chance alone would give a difference in less than 1 of 100 comparisons. */
 const SURE = 2.576
 
 export function isClear(a: Measure, b: Measure): boolean {

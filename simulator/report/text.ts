@@ -5,10 +5,10 @@ import { clean } from '../../node/base/text.ts'
 import type { StudyResult } from '../study/result.ts'
 import { commandOf, networkOf, NEVER, runsOf, summaryOf, versionOf } from './answer.ts'
 
-/** `width`: of the terminal; undefined elsewhere. */
+/** The properties of the output. `width` is the terminal's width, or undefined if the output is not a terminal. */
 export type Terminal = { readonly colour: boolean; readonly width: number | undefined }
 
-/** Of lines that are read as sentences, also in a wider terminal. */
+/** The width at which sentences are wrapped, even in a wider terminal. */
 const WIDTH = 80
 
 export async function reportText(study: StudyResult, terminal: Terminal): Promise<string> {
@@ -50,7 +50,7 @@ export async function reportText(study: StudyResult, terminal: Terminal): Promis
   return parts.filter((part) => part !== '').join('\n')
 }
 
-/** Most are left out for the same reason. */
+/** Returns the skipped checks grouped by reason, because most checks are skipped for the same reason. */
 function unchecked(checks: StudyResult['checks']): { readonly names: string; readonly why: string }[] {
   const open = checks.filter(({ state }) => state === 'not checked')
   return [...Map.groupBy(open, ({ why }) => why)].map(([why, same]) => ({
@@ -70,17 +70,23 @@ function marked(mark: string, head: string, text: string, tone: Tone, terminal: 
 const bold = (text: string, { colour }: Terminal): string =>
   colour ? styleText('bold', clean(text), { validateStream: false }) : clean(text)
 
-/** As lists of other commands are: the first column is text, the others are figures. */
+/**
+ * Formats rows as a table in the style of other commands' lists. The first column is text, and the other columns are
+ * right-aligned figures.
+ */
 export function listed(rows: readonly (readonly string[])[], { width }: Terminal): Promise<string> {
   const columns = (rows[0] ?? []).map((key, at) => ({ key, value: () => null, right: at > 0 }))
   const cells = rows.map((row) => row.map(plain).map((text) => ({ text, shown: text })))
   return table(cells, columns, width)
 }
 
-/** In a terminal a space that does not break is a column of its own, and some fonts lack it. */
+/**
+ * Replaces all white space with plain spaces. In a terminal a non-breaking space takes a column like any other, and
+ * some fonts lack it.
+ */
 const plain = (text: string): string => clean(text).replaceAll(/\s+/g, ' ')
 
-/** A text in lines that are not too long; '' for an empty one. */
+/** Wraps a text into lines that fit the terminal. Returns '' for an empty text. */
 export function wrapped(
   text: string,
   { width }: Terminal,

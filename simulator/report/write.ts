@@ -29,7 +29,7 @@ export async function writeReport(folder: string, study: StudyResult): Promise<s
   return join(folder, PAGE)
 }
 
-/** To be called before a simulation that takes minutes: throws what writeReport would throw after it. */
+/** Throws if `writeReport` would refuse the folder. Call it before a simulation, which may take minutes. */
 export async function checkReportFolder(folder: string): Promise<void> {
   const names = await readdir(folder).catch((error: unknown): string[] => {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
@@ -43,14 +43,17 @@ export async function checkReportFolder(folder: string): Promise<void> {
   })
 }
 
-/** @returns The path of the page. */
+/** Writes the page of a comparison to a folder. @returns The path of the page. */
 export async function writeComparison(folder: string, comparison: Comparison): Promise<string> {
   await checkReportFolder(folder)
   await writeFiles(folder, [{ name: COMPARISON, text: comparePage(comparison, style()) }])
   return join(folder, COMPARISON)
 }
 
-/** First all are on the disk, then they get their names: a full disk leaves an earlier report as it was. */
+/**
+ * Writes all files to a staging folder and then renames them into place, so that a full disk leaves an earlier report
+ * intact.
+ */
 async function writeFiles(folder: string, files: readonly Written[]): Promise<void> {
   let isNew = false
   const staged = join(folder, `${process.pid}${PARTIAL}`)
@@ -63,7 +66,7 @@ async function writeFiles(folder: string, files: readonly Written[]): Promise<vo
     await syncFolder(folder)
   } catch (error) {
     await rm(staged, { recursive: true, force: true }).catch(() => {})
-    // Fails for a folder with files, which then stays.
+    // `rmdir` fails if the new folder already has files, and the folder is then kept.
     if (isNew) await rmdir(folder).catch(() => {})
     throw explained(error, folder)
   }

@@ -1,6 +1,6 @@
 /**
- * The `split` scenario with every VM on a small network. More VMs are created and deleted on both sides of the cut, so that
- * blocks are granted in logs that a recovery discards, and run out. No address is ever given twice.
+ * The `split` scenario with every VM on a small network. More VMs are created and deleted on both sides of the cut, so
+ * that address blocks are granted in logs that a recovery discards, and run out. No address is ever given twice.
  */
 import type { Answer } from '../../node/rpc/operations.ts'
 import { Addresses } from '../checkers/addresses.ts'

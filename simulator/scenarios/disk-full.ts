@@ -9,9 +9,9 @@ import { Operators } from '../operators.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 
 const VMS = 12
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = { images: 4_000, vms: 6_000, full: 7_000, faultsEnd: 27_000 }
-/** How long disks stay full, and the time until the next are. */
+/** How long disks stay full. EVERY_MS is the interval at which disks are filled. */
 const FULL_MS = { least: 200, range: 6_000 }
 const EVERY_MS = { least: 1_000, range: 3_000 }
 

@@ -1,7 +1,8 @@
 /**
- * Armed VMs on whole peers whose clocks drift. Hosts lose power and suspend, peers are killed, stall and restart, links fail and disks fill,
- * while operators move, snapshot, restore, stop and start the VMs, force them, and recover the site's group beside a living side. After every
- * event no VM runs twice and no count goes back, except from a `--force` until the hosts agree again. At the end each VM runs and is armed.
+ * Armed VMs on whole peers whose clocks drift. Hosts lose power and suspend, peers are killed, stall and restart, links
+ * fail and disks fill, while operators move, snapshot, restore, stop and start the VMs, force them, and recover the
+ * site's group while its other members are still running. After every event no VM runs twice and no count goes back,
+ * except from a `--force` until the hosts agree again. At the end each VM runs and is armed.
  */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
@@ -21,9 +22,9 @@ import { cutPower, kill } from './faults.ts'
 import { byHand } from './split/interventions.ts'
 
 const SITE = 'harbour'
-/** By name, with the VMs that each depends on. */
+/** The scenario's VMs by name, each with the VMs on which it depends. */
 const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
-/** In virtual ms. A seed ends as soon as all is well after `calm`. */
+/** The schedule of the scenario, in virtual ms. After `calm`, a run ends as soon as every VM runs and is armed. */
 const AT = {
   images: 3_000,
   vms: 5_000,
@@ -35,23 +36,26 @@ const AT = {
 const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
 const COMMAND_GAPS_MS = [8_000, 30_000]
 const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
-/** How often a host merges a disk or a copy. A host that never does keeps the images that the others discard. */
+/**
+ * The intervals from which each host draws how often it merges a disk or a copy. A host that never merges keeps the
+ * images that the other hosts discard.
+ */
 const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
-/** Less than a guest needs for a count. */
+/** The interval at which the guests' counters are checked. It is shorter than the time in which a guest counts once. */
 const COUNT_MS = 50
 const LOOK_MS = 500
 /** A host may take this long to find that it has all images. */
 const FETCH_MS_MAX = 1_000
-/** For how long a forced command may be on its way. */
+/** The time for which a command with `--force` may still be in flight. */
 const FORCE_MS = 5_000
 
 type Desk = {
   readonly cluster: Cluster
-  /** Those that run VMs. */
+  /** The hosts that run VMs, which excludes a witness. */
   readonly hosts: readonly SimHost[]
   readonly dice: Random
   readonly moment: (name: string) => void
-  /** By the id of a VM, when it was last forced. */
+  /** The time at which each VM was last forced, by the VM's id. */
   readonly forced: Map<string, number>
 }
 
@@ -63,7 +67,8 @@ const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => v
   'snapshot begun': (desk, name, then) => ask(desk, 'vm.snapshot', { name }, then),
   'restore begun': (desk, name, then) =>
     ask<{ points: PointView[] }>(desk, 'point.list', { name, snapshots: false }, ({ points }) => {
-      // Until then the log may not know where the VM is.
+      // A restore is tried only once a recovered log has heard from every host, because until then the log may not know
+      // where the VM is.
       const isHeard = desk.cluster.hosts.every(
         ({ node }) => node !== undefined && silentIn(node.context.agreement.site.state).length === 0,
       )
@@ -76,7 +81,7 @@ const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => v
   },
 }
 
-/** @returns What ends it. */
+/** Injects a fault into a host. @returns A function that ends the fault. */
 type Fault = (host: SimHost, desk: Desk) => () => void
 
 const FAULTS: Readonly<Record<string, Fault>> = {
@@ -113,9 +118,9 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   },
 }
 
-/** A seed has at most one of these. */
+/** The manual interventions of an operator. A seed has at most one intervention. */
 const INTERVENTIONS: Readonly<Record<string, Fault>> = {
-  // `vm start --force` where a VM waits, and else `vm failover --force`.
+  // This runs `vm start --force` on a host where a VM is waiting to start, and otherwise `vm failover --force`.
   'force tried'(host, desk) {
     const { world } = desk.cluster
     world.after(desk.dice.below(12_000), () => {
@@ -144,7 +149,7 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
       })
     }
   },
-  // A backup is taken now, and put back at the end.
+  // The data folder is backed up now, and restored when the fault ends.
   'folder restored'(host) {
     const backup = host.backup()
     return () => {
@@ -232,7 +237,7 @@ function checks(desk: Desk): ScenarioResult {
     if (world.nowMs < AT.calm) return
     for (const host of cluster.hosts) host.start()
     for (const vm of recordsOf(cluster)) {
-      // Not noted in `forced`: every host has reported, so this start excuses no second guest.
+      // This start is not recorded in `forced`: every host has reported, so the start must not lead to a second guest.
       const params = { name: vm.name, force: needsOperator(cluster, vm) }
       if (params.force || vm.wanted === 'stopped') ask(desk, 'vm.start', params, () => {})
     }
@@ -257,10 +262,11 @@ function checks(desk: Desk): ScenarioResult {
 }
 
 /**
- * A host that has taken a VM over from its copy needs nothing from another peer. The lost host returns later, which would hide a wait
- * for its images.
+ * Checks that a host which has taken a VM over from its copy does not wait for images from another peer. The final
+ * checks would miss such a wait, because the lost host returns later.
  *
- * @param since The result of the last call. @returns By host and VM, since when such a VM has been waiting for images.
+ * @param since The result of the last call. @returns For each host and VM that waits for images, the time at which the
+ * wait began.
  */
 function checkStandbys({ hosts, world }: Cluster, since: ReadonlyMap<string, number>): Map<string, number> {
   const waiting = new Map<string, number>()
@@ -275,7 +281,10 @@ function checkStandbys({ hosts, world }: Cluster, since: ReadonlyMap<string, num
   return waiting
 }
 
-/** Its host was replaced, and waits only for hosts that may have joined after the log was saved (docs/guides/quorum.md). */
+/**
+ * Returns whether a VM needs `vm start --force`. That is so if its host was replaced, and waits only for hosts that may
+ * have joined after the log was saved (docs/guides/quorum.md).
+ */
 function needsOperator({ hosts }: Cluster, { host, id }: SiteVm): boolean {
   const context = hosts.find(({ terms }) => terms.id === host)?.node?.context
   if (context?.unconfirmedGrants.whyUnconfirmed(id)?.endsWith('vm start --force') !== true) return false
@@ -296,7 +305,10 @@ function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefine
   return undefined
 }
 
-/** All peers have one generation of the log and one epoch of the VM, and the only host with a grant has no older terms there. */
+/**
+ * Returns whether the hosts agree about a VM. All peers must have the same generation of the log and the same epoch of
+ * the VM. Only the recorded host may have a grant, and it must agree with the log on whether the VM is armed.
+ */
 function isAgreed({ hosts }: Cluster, vm: string): boolean {
   const generation = hosts[0]?.node?.context.agreement.site.generation
   const epochs = new Set(hosts.map(({ node }) => String(node?.context.agreement.site.state.vms[vm]?.epoch)))
@@ -313,12 +325,13 @@ function isAgreed({ hosts }: Cluster, vm: string): boolean {
 const recordsOf = ({ hosts }: Cluster): SiteVm[] =>
   Object.values(hosts[0]?.node?.context.agreement.site.state.vms ?? {})
 
-/** One after the other, and each until it exists. */
+/** Creates the VMs one after the other, and retries each until it exists. */
 function create(desk: Desk, [name, ...rest]: readonly string[]): void {
   if (name === undefined) return
   const { cluster, dice, hosts } = desk
   if (recordsOf(cluster).some((vm) => vm.name === name)) return create(desk, rest)
-  // Each disk has a size of its own. Otherwise its copy is made from an image that a name or the other VM keeps from being discarded.
+  // Each VM's disk has a different size. Otherwise its copy would be made from an image that is never discarded,
+  // because the image has a name or the other VM uses it.
   const disks = [{ image: BASE_IMAGE.name, sizeMiB: 1 + rest.length }]
   const spec = {
     ...specNamed(name),
@@ -347,7 +360,7 @@ function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void
   })
 }
 
-/** At any peer that runs. `then` only after a success. */
+/** Calls an operation at a random peer, if that peer is running. Calls `then` only after a success. */
 function ask<T>({ cluster, dice }: Desk, method: Method, params: object, then: (answer: T) => void): void {
   const host = dice.pick(cluster.hosts)
   const filled = OPERATIONS[method].params.parse(params) as object

@@ -1,4 +1,4 @@
-/** Faults that several scenarios share. Each returns what repairs it. */
+/** Faults that several scenarios share. Each returns a function that ends the fault. */
 import type { Cluster } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'

@@ -16,7 +16,7 @@ import { ACTIONS, crash, create, KIOSK, order, PROJECT, type Stage, type } from 
 
 const FAULTS_MS = 45_000
 const LOOK_MS = 250
-/** Some revisions fit only while the staff take no room, and some never. */
+/** The project's memory quota. Some revisions fit only while the shop's own operators use no memory, and some never fit. */
 const QUOTA_MIB = 180
 const UPDATE = { waves: [1, '100%'], deadline: '3s', bake: '1s' }
 const AT_ONCE = { ...UPDATE, waves: ['100%'] }
@@ -40,7 +40,7 @@ export const fleets: Scenario = {
   run(world, peers, moment) {
     const dice = world.random('fleets')
     const names = Array.from({ length: Math.max(2, peers - 3) }, (_, n) => `shop${n + 1}`)
-    // A site with a group of three doubles the cost of a seed.
+    // Only half of the seeds have a shop of three peers, because such a site doubles the cost of a seed.
     const large = dice.chance(0.5) ? dice.pick(names) : ''
     const sites = ['office', ...names].map((name) => ({ name, peers: name === large ? 3 : 1 }))
     const cluster = new Cluster(world, { sites, memoryMiB: 4_096, images: new Map() })
@@ -76,7 +76,10 @@ export const fleets: Scenario = {
   },
 }
 
-/** Each `yield` waits for the next look, and says for what. */
+/**
+ * Runs the scenario's steps in order. Each `yield` waits for the next poll, and its value says what the scenario is
+ * waiting for.
+ */
 function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string, undefined> {
   const {
     cluster: { hosts, network, world },
@@ -97,7 +100,7 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
   }
 
   const actions = ACTIONS.flatMap(([weight, action]) => Array.from({ length: weight }, () => action))
-  // With few faults rollouts get further.
+  // The fault rate varies by seed, because rollouts get further with few faults.
   const rate = 0.04 + 0.14 * dice()
   for (let ms = 0, nextMs = 0; ms < FAULTS_MS; ms += LOOK_MS) {
     if (ms >= nextMs) {
@@ -127,7 +130,10 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
   yield* pruneOne(stage, shops)
 }
 
-/** A shop is pruned in the second wave, which seldom opens during the faults. */
+/**
+ * Prunes one shop from the fleet after the faults. Pruning happens in a rollout's second wave, which seldom opens
+ * during the faults.
+ */
 function* pruneOne(stage: Stage, shops: readonly FleetSite[]): Generator<string> {
   const { dice, fleet, moment } = stage
   const { hosts, name } = dice.pick(shops)
@@ -140,7 +146,10 @@ function* pruneOne(stage: Stage, shops: readonly FleetSite[]): Generator<string>
   moment('pruned')
 }
 
-/** Pilots whose VMs are stopped or deleted prove nothing. */
+/**
+ * Promotes a stalled rollout by hand. A rollout stalls if the VMs of its first wave are stopped or deleted, because
+ * they cannot prove the revision.
+ */
 function promoteIfStalled(stage: Stage): void {
   const { office } = stage
   office.node?.ask('fleet.status', { name: FLEET }, (status) => {
@@ -154,7 +163,7 @@ function drawRelease({ dice }: Stage, sites: readonly string[]): Release {
   return {
     sites: sites.filter((site) => !prune.includes(site)),
     prune,
-    // Under these faults a second wave seldom opens.
+    // Most revisions go to all shops at once, because under these faults a second wave seldom opens.
     update: dice.chance(0.6) ? AT_ONCE : UPDATE,
     count: dice.pick([1, 1, 2]),
     memoryMiB: dice.pick([32, 48, 80, 160]),
@@ -190,7 +199,7 @@ function unsettled(
     : undefined
 }
 
-/** The office is told the truth about each queued command. @throws Violation */
+/** Checks that the outcome which the office has for each queued command is true. @throws Violation */
 function checkAnswers({ moment, office }: Stage, shops: readonly FleetSite[]): void {
   for (const { end, id } of office.node?.context.agreement.mesh.state.queue ?? []) {
     const times = shops.reduce((sum, { queued }) => sum + (queued.get(id)?.times ?? 0), 0)

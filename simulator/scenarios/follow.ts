@@ -64,7 +64,7 @@ function drawn(dice: Random, peers: number): Terms {
   return { sites, members: 1 + dice.below(3), loss: dice.pick([0, 0, 0.05, 0.3]), kept: 1 + dice.below(20) }
 }
 
-/** One random event in the life of a mesh. */
+/** Performs one random event: a commit, compaction, restart, cut, healing or recovery. */
 function randomEvent(mesh: Mesh): void {
   const { dice, peers } = mesh
   const peer = dice.pick(peers)

@@ -68,7 +68,7 @@ export const links: Scenario = {
 
 type Reports = { moment: (name: string) => void; heard: (newsMs: number) => void }
 
-/** The regular traffic of a peer. */
+/** Starts a peer's regular heartbeats, requests and gossip. */
 function startTraffic(world: World, peer: SimPeer, ids: readonly PeerId[], reports: Reports): void {
   const { id, transport, broadcast, life } = peer
   const dice = world.random(`talk ${id} ${world.nowMs}`)

@@ -15,13 +15,13 @@ import { cutPower, kill } from './faults.ts'
 import { recordsOf } from './split/checks.ts'
 
 const VMS = 4
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = { images: 6_000, vms: 8_000, moves: 14_000, faultsEnd: 100_000, end: 190_000 }
 const MOVE_MS = { least: 1_000, range: 5_000 }
-/** How long a move is waited for in the phase that is drawn. */
+/** The longest wait for a move to reach the phase in which its fault is to strike. */
 const PHASE_MS = 20_000
 const POLL_MS = 2
-/** Shorter and longer than the timeouts of the peers. */
+/** The durations of faults, some shorter and some longer than the peers' timeouts. */
 const AWAY_MS = [200, 1_500, 13_000]
 const PHASES = {
   live: ['seeding', 'updating', 'readying', 'copying', 'promising', 'offering', 'taking'],
@@ -35,7 +35,7 @@ type Struck = {
   readonly job: string
   readonly ends: readonly [SimHost, SimHost]
 }
-/** @returns What repairs it. */
+/** Injects a fault into a move. @returns A function that ends the fault. */
 type Strike = (struck: Struck, host: SimHost) => () => void
 
 const STRIKES = {

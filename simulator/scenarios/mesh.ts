@@ -15,10 +15,16 @@ import { Operators } from '../operators.ts'
 import { STRIKE_MOMENTS, strikeLeaders } from './strikes.ts'
 
 const VMS = 20
-/** In the site that is cut off, if others could draw all of them: operators work there alone with three. */
+/**
+ * The number of VMs that a large mesh puts in the site that will be cut off, where random placement might put none. The
+ * operators of that site need three VMs to work on.
+ */
 const CUT_OFF_VMS = 4
 const SITE_PEERS = 5
-/** In virtual ms. There are no faults after `faultsEnd`: the mesh must recover by itself. */
+/**
+ * The schedule of the scenario, in virtual ms. There are no faults after `faultsEnd`, and the mesh must then recover by
+ * itself.
+ */
 const AT = {
   images: 8_500,
   vms: 9_500,
@@ -29,7 +35,10 @@ const AT = {
   faultsEnd: 46_000,
   settled: 57_000,
 }
-/** A move that the last fault has interrupted begins again, and its downtime may fall on the end of the run. */
+/**
+ * The extra time for moves that are still running at the end. A move that the last fault has interrupted begins again,
+ * and its downtime may fall on the end of the run.
+ */
 const LAST_MOVE_MS = 15_000
 
 export const mesh: Scenario = {
@@ -86,7 +95,7 @@ export const mesh: Scenario = {
   },
 }
 
-/** @returns The site that is cut off. */
+/** Schedules the scenario's faults and moves. @returns The site that is cut off. */
 function nemesis(cluster: Cluster, operators: Operators, moment: (name: string) => void): string {
   const { world } = cluster
   const dice = world.random('nemesis')

@@ -1,7 +1,8 @@
 /**
- * Protected VMs are replicated, get snapshots, go back to both and move, while operators prune images, peers are killed or lose power, clocks
- * jump, and the link between the sites flaps. After every event no VM runs twice, and no chunk of a promised point is gone. A guest that
- * goes back to a point has all that it had counted before that point was made.
+ * Protected VMs are replicated, get snapshots, are restored from both snapshots and replicas, and move, while operators
+ * prune images, peers are killed or lose power, clocks jump, and the link between the sites flaps. After every event no
+ * VM runs twice, and no chunk of a promised point is gone. A guest that goes back to a point has all that it had
+ * counted before that point was made.
  */
 import type { Holding } from '../../node/features/points/host/holdings.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
@@ -17,9 +18,9 @@ import { type Scenario, Violation } from '../scenario.ts'
 import { FAULTS } from './faults.ts'
 
 const VMS = ['web', 'db']
-/** It stays off, so its only point outlives its rule. */
+/** The name of a VM that stays off, so that its only recovery point has to outlive the retention period. */
 const IDLE = 'archive'
-/** In virtual ms. */
+/** The schedule of the scenario, in virtual ms. */
 const AT = { images: 6_000, vms: 10_000, commands: 14_000, faultsEnd: 110_000, end: 150_000 }
 const COMMAND_MS = { least: 300, range: 2_500 }
 const FAULT_MS = { least: 4_000, range: 8_000 }
@@ -27,7 +28,7 @@ const AWAY_MS = [200, 1_500, 13_000]
 const POLL_MS = 20
 const KEEP_MS = 20_000
 const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s`, replicas: ['hill'], rpo: '15s' }
-/** Between two looks at what the guests have counted. */
+/** The interval at which the guests' counts are sampled. */
 const SAMPLE_MS = 250
 
 type Desk = {
@@ -35,11 +36,11 @@ type Desk = {
   readonly dice: Random
   readonly promised: PromisedPoints
   readonly moment: (name: string) => void
-  /** By the id of a point, what its guest had counted before it. */
+  /** For each recovery point's id, the count that its guest had reached before the point was made. */
   readonly counted: Map<string, number>
 }
 
-/** @param name Of a VM. */
+/** An operator's command. @param name The name of the VM on which the command acts. */
 type Command = (desk: Desk, name: string) => void
 
 const COMMANDS: readonly Command[] = [
@@ -48,7 +49,8 @@ const COMMANDS: readonly Command[] = [
     runJob(desk, 'vm.snapshot', { name }, ({ result }) => {
       desk.moment('snapshot')
       const after = guestOf(desk, name)
-      // Otherwise it has gone back meanwhile, or lost what it had not flushed.
+      // The count is recorded only if the epoch is unchanged. Otherwise the VM was restored meanwhile, or has lost
+      // unflushed writes.
       if (before !== undefined && before.boot === after?.boot)
         desk.counted.set(result['point'] ?? '', before.count)
     })
@@ -119,7 +121,7 @@ export const points: Scenario = {
     world.after(AT.commands, () => repeat(COMMAND_MS, () => dice.pick(COMMANDS)(desk, dice.pick(VMS))))
     world.after(AT.commands + FAULT_MS.least, () => repeat(FAULT_MS, strike))
     for (const host of cluster.hosts) noteCounts(desk, host)
-    // A guest that goes back counts less than before.
+    // The check of counters is turned off, because a restored guest has a lower count than before.
     const guests = new Guests(cluster, undefined, () => true)
     return {
       check() {
@@ -148,7 +150,10 @@ function restore(desk: Desk, name: string, point: string, moment: string): void 
   })
 }
 
-/** Notes what a guest had counted just before each scheduled point of this host. Times that a jump has parted are days apart. */
+/**
+ * Records the count that a guest had reached just before each scheduled recovery point of this host. A clock jump
+ * cannot match the wrong sample, because it shifts times by days.
+ */
 function noteCounts({ cluster: { world }, counted }: Desk, host: SimHost): void {
   const samples: { vm: string; epoch: string; count: number; atMs: number }[] = []
   const look = (): void => {
@@ -172,7 +177,7 @@ function holdingsOn({ node }: SimHost): Holding[] {
   return holdings?.vms().flatMap((vm) => holdings.of(vm)) ?? []
 }
 
-/** `boot`: its epoch. */
+/** Returns the count of a VM's running guest, with the guest's epoch as `boot`. */
 function guestOf({ cluster }: Desk, name: string): { count: number; boot: string } | undefined {
   for (const { hypervisor, node } of cluster.hosts) {
     const guest = hypervisor.runningGuests().find(({ vm }) => node?.context.vms.grantOf(vm)?.name === name)
@@ -189,7 +194,7 @@ function withSnapshot(desk: Desk, name: string, then: (snapshot: PointView) => v
 
 type JobMethod = 'vm.move' | 'vm.restore' | 'vm.snapshot'
 
-/** `then` if the job is done. */
+/** Starts a job, and calls `then` if the job succeeds. */
 function runJob(desk: Desk, method: JobMethod, params: object, then: (job: JobView) => void): void {
   const { hosts, world } = desk.cluster
   askAny(desk, method, params, ({ job }) => {

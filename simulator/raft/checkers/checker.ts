@@ -11,9 +11,9 @@ import type { MemberView } from './member-view.ts'
 import type { Scene } from './truth.ts'
 
 export type Hooks = {
-  /** Role or term changed. */
+  /** Called when a member's role, term or leader has changed. */
   role?(m: MemberView): void
-  /** Term or vote changed, by `message` if there is one. */
+  /** Called when a member's term or vote has changed, with the message that caused the change, if any. */
   ballot?(m: MemberView, message: Message | undefined): void
   /** The entries from index `from` on changed. */
   log?(m: MemberView, from: number): void
@@ -28,11 +28,11 @@ export type Hooks = {
   restarted?(m: MemberView, recovered: Recovered | undefined): void
   /** All effects of an event are performed. */
   performed?(m: MemberView): void
-  /** A read is answered. When it was asked, the group had committed up to `committed`. */
+  /** Called when a read is answered. `committed` is the group's commit index at the time when the read was requested. */
   answers?(m: MemberView, committed: number): void
-  /** At commits, elections and faults. */
+  /** Checks all members together. It is called after commits, elections and faults. */
   full?(): void
-  /** Faults have ended, and something has not recovered. */
+  /** Called after the faults have ended, while the group has not fully recovered. */
   healing?(look: Healing): void
 }
 

@@ -1,4 +1,7 @@
-/** Calls the checkers after every event. It compares numbers, and reports only what changed. */
+/**
+ * Calls the checkers after every event. It compares each member's state with its state before the event, and calls only
+ * the hooks for the parts that changed.
+ */
 import * as logs from '../../../protocols/raft/log.ts'
 import type { Message } from '../../../protocols/raft/messages.ts'
 import type { Entry, Recovered } from '../../../protocols/raft/types.ts'
@@ -65,7 +68,7 @@ export class Checks {
       this.#due ||= raft.role === 'leader'
     }
     if (raft.snapshot.index !== was.snapshotIndex) {
-      // The snapshot before is not on disk, so nothing after it can have been applied.
+      // This counts a snapshot that arrived while the previous snapshot was not yet on disk, and so not yet applied.
       if (was.applying < base && log.base.index > base) this.#scene.truth.overlaps++
       for (const hook of hooks.snapshot) hook(m)
     }
@@ -105,7 +108,7 @@ export class Checks {
   restarted(m: MemberView, recovered: Recovered | undefined): void {
     for (const hook of this.#hooks.restarted) hook(m, recovered)
     Object.assign(m.before, before(m))
-    // A new life may know a lower commit index than the one before.
+    // A full check is due, because a restarted member may know a lower commit index than it did before.
     this.#due = true
   }
 
@@ -126,7 +129,10 @@ export class Checks {
     )
   }
 
-  /** Unchanged places hold the same entry objects, so the search for the first difference starts at the end. */
+  /**
+   * Finds the first changed index of a member's log and calls the `log` hooks. Unchanged indexes hold the same entry
+   * objects, so the search compares by identity from the end.
+   */
   #log(m: MemberView): void {
     const { log } = m.raft
     const { before: was } = m

@@ -131,7 +131,7 @@ export const COMMIT: readonly Checker[] = [
         const last = newEntries.at(-1)
         if (last === undefined) return
         const has = (id: string): boolean => {
-          // A log that was lost since had the entry, and its acknowledgement was counted.
+          // A member that has since lost its log still counts, because it had the entry when it acknowledged it.
           const member = members().find((each) => each.id === id)
           return member !== undefined && holds(member.durable, last.index, last.term)
         }
@@ -156,11 +156,14 @@ export const COMMIT: readonly Checker[] = [
   },
 ]
 
-/** The member has not applied a committed change of the voters, so it may not campaign. */
+/**
+ * Returns whether a member has yet to apply a snapshot or a committed membership change, in which case it may not
+ * campaign.
+ */
 const hasUnappliedChange = ({ raft: { log } }: MemberView): boolean =>
   log.applying < log.base.index || logs.slice(log, log.applying + 1, log.commit).some(isChange)
 
-/** Whether `voter`, by its disk, would find the log of `candidate` up to date. */
+/** Returns whether `voter`, judging by the log on its disk, would find the log of `candidate` up to date. */
 function isBehind({ durable }: MemberView, candidate: MemberView): boolean {
   const last = durable.entries.at(-1)
   const index = Math.max(last?.index ?? 0, durable.snapshot.index)

@@ -28,7 +28,7 @@ type Upgraded = Pick<MemberView, 'id' | 'raft' | 'machineIndex'> & {
 const EVERY = 16
 
 export class FeatureChecks {
-  /** Commands of the newest feature that took effect, counted once per group. */
+  /** The number of commands of the newest feature that took effect, counted once per group. */
   used = 0
   /** How often a member halted. */
   halted = 0

@@ -22,10 +22,10 @@
 import { SNAPSHOT_PARTS_IN_FLIGHT } from '../../../protocols/limits.ts'
 import type { Checker } from './checker.ts'
 
-/** The longest times from the end of faults on, in µs. */
+/** The longest times that a group may take after the end of faults to elect a leader and to recover fully, in µs. */
 export type Bounds = { readonly leaderUs: number; readonly recoveredUs: number }
 
-/** The values from which the bounds follow. */
+/** The inputs from which the liveness bounds are computed. */
 type Terms = {
   /** The present election timeout of the group. */
   readonly electionUs: number
@@ -35,7 +35,7 @@ type Terms = {
   /** The size of the largest snapshot, and of one part. */
   readonly stateBytes: number
   readonly partBytes: number
-  /** The longest that a client waits before it asks again, or gives up, in all. */
+  /** The longest total time that a client waits for one operation, including its retries. */
   readonly clientUs: number
 }
 
@@ -46,17 +46,20 @@ export type Healing = {
   readonly bounds: Bounds
   /** There is a leader, or was one since the end of faults. */
   readonly led: boolean
-  /** What has not recovered; undefined when all has. */
+  /** A description of the part of the group that has not recovered, or undefined if everything has recovered. */
   readonly problem: string | undefined
 }
 
-/** An exponential delay is longer than this many means once in 400 times. */
+/** The multiple of its mean at which the bounds assume a delay. An exponential delay exceeds it once in 400 times. */
 const LATE = 6
-/** One to campaign at all, one to campaign with the longest log, and two split votes. */
+/**
+ * The election timeouts allowed for electing a leader: one until any member campaigns, one until the member with the
+ * longest log does, and two for split votes.
+ */
 const TIMEOUTS = 4
 /**
- * For the leader's first entry, a joint configuration that it leaves, the last writes, and the commit index of each at
- * all members.
+ * The rounds of messages allowed for recovery. They cover the leader's first entry, leaving a joint configuration, the
+ * last writes, and sending the commit index of each to all members.
  */
 const ROUNDS = 12
 

@@ -4,7 +4,7 @@ import * as logs from '../../../protocols/raft/log.ts'
 import type { Entry } from '../../../protocols/raft/types.ts'
 import { type Checker, entryAt, isSame } from './checker.ts'
 
-/** One number for (index, term). Terms of a simulation stay far below 2^20. */
+/** Packs an index and a term into one number. The terms of a simulation stay far below 2^20. */
 const place = (index: number, term: number): number => index * 2 ** 20 + term
 
 export const LOG: readonly Checker[] = [

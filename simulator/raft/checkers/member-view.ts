@@ -8,15 +8,15 @@ export type MemberView = {
   readonly id: MemberId
   readonly raft: Raft
   readonly durable: Durable
-  /** Its log is lost for good. */
+  /** Whether the member's log is lost for good. */
   readonly gone: boolean
   readonly host: { readonly up: boolean }
   /** The last applied index, and a hash over everything applied. */
   readonly machineIndex: number
   readonly digest: number
-  /** Requests that it has neither answered nor refused, by token. */
+  /** The requests that the member has neither answered nor refused, by token. */
   readonly asked: ReadonlyMap<number, unknown>
-  /** Messages received from other members since its term last changed. */
+  /** The number of messages received from other members since this member's term last changed. */
   readonly heardInTerm: number
   readonly before: Before
 }
@@ -32,7 +32,10 @@ export type Before = {
   applied: number
   configuration: Configuration
   snapshotIndex: number
-  /** The log then: the same entry objects. */
+  /**
+   * The log's base index and entries after the previous event. The entries are the same objects as in the log, not
+   * copies.
+   */
   base: number
   entries: Entry[]
 }

@@ -43,7 +43,7 @@ export const SESSIONS: readonly Checker[] = [
     name: 'DoneOnce',
     what: 'a command takes effect once, however often its session repeats it',
     make: (_, broken) => {
-      /** The state at each index, as the first member there had it. */
+      /** The hash of the state at each index, from the first member that applied that index. */
       const digests = new Map<number, number>()
       const doneAt = new Map<string, number>()
       return {
@@ -65,7 +65,7 @@ export const SESSIONS: readonly Checker[] = [
 const local = (askers: readonly Asker[]): number[] =>
   askers.flatMap((asker) => (asker.kind === 'local' ? [asker.token] : []))
 
-/** Session and serial of a command, if it is one. */
+/** Returns the session and serial of an entry, or undefined if the entry is not a client's command. */
 function keyOf({ kind, data }: Entry): string | undefined {
   if (kind === 'configuration' || data.length === 0) return undefined
   const asked = envelopeCommand.decode(data)

@@ -5,12 +5,12 @@ import type { Entry } from '../../../protocols/raft/types.ts'
 import type { MemberView } from './member-view.ts'
 
 export type Truth = {
-  /** By index. */
+  /** The committed entries, by index. */
   readonly committed: Map<number, Entry>
-  /** The term of the leader that committed it. */
+  /** For each index, the term of the leader that committed the entry. */
   readonly committedIn: Map<number, number>
   committedTo: number
-  /** Snapshots that were received while an earlier one was being written. */
+  /** The number of snapshots that were received while an earlier snapshot was being written. */
   overlaps: number
 }
 

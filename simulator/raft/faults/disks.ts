@@ -3,7 +3,7 @@ import type { Random } from '../../random.ts'
 import type { Member } from '../member.ts'
 import { pickGroup, pickHost, crashFor, type Fault, inS, numbers, seconds, type Stage } from './fault.ts'
 
-/** A member whose log may be lost. */
+/** Picks a member whose log can be lost without costing its group the quorum. */
 function pickLoss(stage: Stage, dice: Random): Member | undefined {
   const group = pickGroup(stage, dice)
   const candidates = group

@@ -6,7 +6,7 @@ import type { Member } from '../member.ts'
 import type { RaftNetwork } from '../network.ts'
 import type { Timeline } from '../timeline.ts'
 
-/** What a fault may use. */
+/** The parts of the simulation on which a fault may act. */
 export type Stage = {
   readonly hosts: readonly Host[]
   readonly groups: readonly Group[]
@@ -36,7 +36,7 @@ export const pickHost = ({ hosts }: Stage, dice: Random): Host => dice.pick(host
 export const pickGroup = ({ groups }: Stage, dice: Random): Group =>
   (dice.chance(0.6) ? groups[0] : dice.pick(groups)) as Group
 
-/** A running host, often one that leads, where a fault does most harm. */
+/** Picks a running host. It often picks a leader's host, where a fault does most harm. */
 export function pickVictim(stage: Stage, dice: Random): Host | undefined {
   const [leader] = dice.chance(0.4) ? pickGroup(stage, dice).leaders() : []
   const up = stage.hosts.filter((host) => host.up)

@@ -10,7 +10,7 @@ import { atEachElection, spares, strikeLeaders } from './strikes.ts'
 const MS = 1_000
 const SECOND = 1_000_000
 
-/** A network that loses answers. */
+/** Returns the settings of a network that loses and duplicates a tenth of all messages. */
 const loud = (seed: number): object => ({
   seed,
   network: {
@@ -24,7 +24,7 @@ const loud = (seed: number): object => ({
   },
 })
 
-/** Reads, clocks and clients (J1 to J4, J17, J21, J22). */
+/** The scenarios about reads, clocks and clients (J1 to J4, J17, J21, J22). */
 const ASKED: readonly RaftScenario[] = [
   {
     name: 'jepsen/stale-read-minority-leader',
@@ -70,7 +70,7 @@ const ASKED: readonly RaftScenario[] = [
     play(script) {
       script.every(3, 9, 4, () => {
         const old = script.leader()
-        // It still receives late messages, and no other member receives its own.
+        // The old leader still receives late messages, but no other member receives messages from it.
         script.cut((from) => from === old.host.number)
         script.every(script.simulation.timeline.nowUs / SECOND + 0.1, 0.3, 15, () => {
           if (old.host.up) old.read('k0', () => {})
@@ -89,7 +89,8 @@ const ASKED: readonly RaftScenario[] = [
         let heard = false
         follower?.read('k0', () => (heard = true))
         script.crash(leader.host, 2)
-        // Its own election timeout, at most doubled, tells it that the leader is gone.
+        // The follower notices that the leader is gone when its randomised election timeout expires, which is at most
+        // twice the base timeout.
         script.after(3 * script.electionUs, () =>
           script.must(heard, `${follower?.id} neither answered nor refused a read`),
         )

@@ -150,7 +150,8 @@ export const LOGS: readonly RaftScenario[] = [
           Object.assign(behind.host.disk.rates, { minUs: 2 * SECOND })
           script.cut(undefined)
         })
-        // The leader waits until the first snapshot is acknowledged. A new leader does not know of it.
+        // A leader sends no second snapshot until the first is acknowledged. So leadership moves to a member that does
+        // not know of the first snapshot.
         script.after(2.9 * SECOND, () => script.leader().feed({ kind: 'transfer', to: heir.id }))
         script.after(3.2 * SECOND, all)
         script.after(5 * SECOND, () => Object.assign(behind.host.disk.rates, rates))

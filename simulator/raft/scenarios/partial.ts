@@ -8,7 +8,10 @@ const SECOND = 1_000_000
 const FROM = 5
 const UNTIL = 45
 
-/** Cuts at FROM and heals at UNTIL. In between at most `changes` leaders are elected, and writes continue. */
+/**
+ * Cuts links at FROM and heals them at UNTIL. Checks that at most `changes` leaders are elected in between, and that
+ * writes continue.
+ */
 function cutOff(
   script: Script,
   changes: number,

@@ -5,7 +5,7 @@ import type { Script } from '../scenario.ts'
 const MS = 1_000
 const SECOND = 1_000_000
 
-/** Runs for each member that is elected within the next `seconds`, as soon as it leads. */
+/** Calls `run` for each member that is elected within the next `seconds`, as soon as that member leads. */
 export function atEachElection(script: Script, seconds: number, run: (leader: Member) => void): void {
   const { timeline } = script.simulation
   const untilUs = timeline.nowUs + seconds * SECOND
@@ -21,7 +21,7 @@ export function atEachElection(script: Script, seconds: number, run: (leader: Me
   poll()
 }
 
-/** The leader loses power `times` times, every `seconds`, and returns before the next time. */
+/** Cuts the current leader's power every `seconds`, a number of `times`. Each host returns before the next cut. */
 export function strikeLeaders(script: Script, seconds: number, times: number): void {
   script.every(3, seconds, times, () => {
     const [leader] = script.group.leaders()
@@ -29,10 +29,10 @@ export function strikeLeaders(script: Script, seconds: number, times: number): v
   })
 }
 
-/** A disk that always has a write in progress. */
+/** The fsync times of a disk that is so slow that it always has a write in progress. */
 export const SLOW_DISK = { minUs: 5 * MS, meanUs: 150 * MS }
 
-/** Hosts beyond the voters, which changes can add. */
+/** Returns settings with more hosts than voters, so that membership changes can add the spare hosts. */
 export function spares(seed: number, hosts: number): { hosts: number; seed: number } {
   return { hosts, seed }
 }

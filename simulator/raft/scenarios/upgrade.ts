@@ -9,7 +9,7 @@ import type { Member } from '../member.ts'
 import type { RaftScenario, Script } from '../scenario.ts'
 
 const VOTERS = 5
-/** Between two hosts: a restart, and time to find a leader and to catch up. */
+/** The seconds between the upgrades of two hosts: enough to restart, find a leader and catch up. */
 const STEP = 6
 
 const memberOn = (script: Script, { number }: Host): Member =>
@@ -23,7 +23,7 @@ const levels = (script: Script): number[] => script.group.alive().map(({ state }
 const halted = (script: Script): Member[] =>
   script.group.alive().filter((member) => member.halted !== undefined)
 
-/** No member has the newest feature, and the group continues. */
+/** Checks that the newest feature is still off on all members, and that no member has halted. */
 function expectFeatureOff(script: Script, when: string): void {
   script.must(
     levels(script).every((level) => level < FEATURE_LEVEL),
@@ -42,7 +42,7 @@ function mustBeOpen(script: Script): void {
   script.must(halted(script).length === 0, 'all run the newest version, and a member is halted')
 }
 
-/** Commits must continue from here. @returns A function that checks it. */
+/** Returns a function which checks that the group has kept committing entries since this call. */
 function expectProgress(script: Script): () => void {
   const before = script.group.truth.committedTo
   return () => script.must(script.group.truth.committedTo > before + 20, 'writes did not go on')
@@ -103,7 +103,8 @@ export const UPGRADE: readonly RaftScenario[] = [
         mustBeOpen(script)
         wentOn()
       })
-      // Two of five, the leader first. The others are a majority, and the halted members store and vote.
+      // Two of the five members are rolled back, each while it leads. The other three are a majority, and the halted
+      // members still store entries and vote.
       const back: Member[] = []
       for (const at of [41, 45]) {
         script.at(at, () => {
@@ -144,7 +145,8 @@ export const UPGRADE: readonly RaftScenario[] = [
       const lead = (): number => script.leader().raft.term
       for (const [n, host] of [a, b].entries())
         script.at(1 + 2 * n, () => script.reinstall(host, withoutPreVote))
-      // Cut off, it raises only its own term. After its return one election frees it.
+      // An isolated member without PreVote keeps raising its own term. After its return, an election brings the group
+      // to the same term.
       script.at(8, () => {
         term = lead()
         script.isolate(a)
@@ -181,7 +183,8 @@ export const UPGRADE: readonly RaftScenario[] = [
           alone = memberOn(script, host).raft.term
           script.isolate(host)
         })
-        // A leader that is cut off steps down, and the others reach a term that it has not heard of.
+        // An isolated member with PreVote keeps its term. Even a leader only steps down, while the other members move
+        // to a term that it does not hear of.
         script.at(from + 3.9, () => {
           const now = memberOn(script, host).raft.term
           script.must(now === alone, `alone, host ${host.number} went from term ${alone} to ${now}`)

@@ -14,7 +14,10 @@ function streams(delay: Delay, loss = 0): NetworkRates {
   return { model: 'streams', delay, loss, duplicate: 0, replay: 0, replayUs: 0, ordered: true }
 }
 
-/** Clients ask rarely, so that the figures show the group and not its load. */
+/**
+ * Returns the settings of a WAN scenario. Clients send requests rarely, so that the figures measure the group and not
+ * its load.
+ */
 const wan = (network: NetworkRates, seconds: number): Partial<Setup> => ({
   network,
   adaptive: true,
@@ -24,7 +27,7 @@ const wan = (network: NetworkRates, seconds: number): Partial<Setup> => ({
   safetyUs: seconds * SECOND,
 })
 
-/** One-way latency between two sites, in ms. */
+/** Sets the one-way latency in ms between each pair of hosts. */
 function between(script: Script, ms: (a: number, b: number) => number): void {
   for (const { number: a } of script.hosts) {
     for (const { number: b } of script.hosts) {
@@ -35,13 +38,19 @@ function between(script: Script, ms: (a: number, b: number) => number): void {
   }
 }
 
-/** Mean and 99.9th percentile of Ongaro's thesis, chapter 9: servers 30-40 ms apart, timeouts of 300-600 ms. */
+/**
+ * The mean and the 99.9th percentile of the time without a leader in Ongaro's thesis, chapter 9, for servers 30-40 ms
+ * apart and timeouts of 300-600 ms.
+ */
 const THESIS = { oneFailed: { mean: 475, each: 1_500 }, twoFailed: { mean: 3_000, each: 3_000 } }
 
 /** The longest allowed times without a leader, in ms. */
 type Most = { readonly mean: number; readonly each: number }
 
-/** From `seconds` on the leader dies `times` times, and returns. Measures the time to the next leader. */
+/**
+ * Crashes the leader a number of `times`, beginning at `seconds`, and checks the time until the next leader is elected.
+ * Each crashed host returns.
+ */
 function failover(script: Script, seconds: number, times: number, most: Most): void {
   const found: number[] = []
   script.every(seconds, 25, times, () => {
@@ -63,7 +72,7 @@ function failover(script: Script, seconds: number, times: number, most: Most): v
   })
 }
 
-/** Between `from` and `to` at most `most` leaders are elected, and writes continue. */
+/** Checks that at most `most` leaders are elected between `from` and `to`, and that writes continue. */
 function steady(script: Script, from: number, to: number, most: number): void {
   let before = 0
   script.at(from, () => (before = script.group.truth.committedTo))
@@ -201,7 +210,7 @@ export const WAN: readonly RaftScenario[] = [
       // An operator transfers leadership to the far member.
       script.at(5, () => script.leader().feed({ kind: 'transfer', to: '4#1' }))
       script.at(20, () => script.must(script.leader().id === '4#1', `${script.leader().id} leads`))
-      // It moves as soon as it has led for five minutes.
+      // Leadership moves to the close members as soon as the far member has led for five minutes.
       script.at(300, () => follows([4], 0))
       script.at(345, () => follows(first, 1))
       script.at(400, () => {

@@ -10,17 +10,20 @@ import { configurationText } from './text.ts'
 export const ELECTION_TICKS = 3
 export const HEARTBEAT_TICKS = 1
 
-/** Without the bounds of the product, and without PreVote and CheckQuorum: a script asks for what it is about. */
+/**
+ * The default settings of a member. The product's limits, PreVote and CheckQuorum are off, so that a script turns on
+ * only the features that it tests.
+ */
 const DEFAULTS: Omit<RaftConfig, 'self'> = {
   cluster: 'script',
   group: 'script',
   generation: 0,
   electionTicks: ELECTION_TICKS,
   heartbeatTicks: HEARTBEAT_TICKS,
-  // The longest election timeout, so that members campaign only when a script tells them to.
+  // This always draws the longest election timeout, so that members campaign only when a script tells them to.
   dice: () => 0.999,
   entriesKept: 0,
-  // So that one `process-ready` writes everything that the core has to write.
+  // Writes in flight are unlimited, so that one `process-ready` writes everything that the core has to write.
   writesInFlight: Number.MAX_SAFE_INTEGER,
   preVote: false,
   checkQuorum: false,
@@ -50,7 +53,10 @@ const SETTINGS: Readonly<Record<string, (value: string) => Partial<RaftConfig>>>
 
 const OTHER_ARGUMENTS = ['voters', 'learners', 'index', 'content', 'async-storage-writes']
 
-/** `add-nodes 3 voters=(1,2,3) index=10`: members that begin with a snapshot or, without arguments, with nothing. */
+/**
+ * Performs a command such as `add-nodes 3 voters=(1,2,3) index=10`. The new members begin with that snapshot or,
+ * without such arguments, with an empty log.
+ */
 export function addNodes(group: Group, command: Command): void {
   allowKeys(command, [...OTHER_ARGUMENTS, ...Object.keys(SETTINGS)])
   const voters = valuesOf(command, 'voters').map(parseMember)
@@ -59,7 +65,7 @@ export function addNodes(group: Group, command: Command): void {
   const index = parseNumber(valueOf(command, 'index') ?? '0')
   const state = valueOf(command, 'content') ?? ''
   const snapshot = { index, term: Math.min(index, 1), configuration, data: new TextEncoder().encode(state) }
-  // The first campaign of a script is then that of term 1.
+  // Members start in term 0, so that a script's first campaign is for term 1.
   const hardState = { term: 0, vote: '', commit: index }
   const isAsync = valueOf(command, 'async-storage-writes') === 'true'
   const settings = command.arguments.map(({ key, values }) => SETTINGS[key]?.(values[0] ?? ''))

@@ -3,7 +3,7 @@ import type { MemberId } from '../../../protocols/raft/member.ts'
 import type { SingleChange } from '../../../protocols/raft/types.ts'
 import type { Command } from './data-driven.ts'
 
-/** Printed in place of a command's output; the script goes on. */
+/** An error that is printed in place of a command's output, after which the script continues. */
 export class ScriptError extends Error {
   override readonly name = 'ScriptError'
 }
@@ -15,7 +15,10 @@ export function parseNumber(text = ''): number {
 
 export const parseMember = (text?: string): MemberId => String(parseNumber(text))
 
-/** `1 2 3`: the members that a command names; other arguments are `key=value`. */
+/**
+ * Returns the members that a command names as bare arguments, such as `1 2 3`. All other arguments have the form
+ * `key=value`.
+ */
 export const membersOf = ({ arguments: all }: Command): MemberId[] =>
   all.filter(({ values }) => values.length === 0).map(({ key }) => parseMember(key))
 
@@ -33,7 +36,10 @@ export function allowKeys(command: Command, keys: readonly string[]): void {
 const KINDS = { v: 'add-node', l: 'add-learner-node', r: 'remove-node', u: 'update-node' } as const
 const isKind = (letter: string): letter is keyof typeof KINDS => Object.hasOwn(KINDS, letter)
 
-/** `v1 l2 r3 u4`: adds a voter, adds a learner, removes a member, updates one. */
+/**
+ * Parses membership changes such as `v1 l2 r3 u4`: `v` adds a voter, `l` adds a learner, `r` removes a member, and `u`
+ * updates a member.
+ */
 export function parseChanges(input: string): SingleChange[] {
   const words = input === '' ? [] : input.split(/\s+/)
   return words.map((word) => {

@@ -33,7 +33,7 @@ import { entriesText, memberText, progressText } from './text.ts'
 
 type Perform = (group: Group, command: Command) => void
 
-/** For each member that the command names. */
+/** Returns a command that calls `perform` for each member named in its arguments. */
 const at =
   (perform: (group: Group, member: Member, command: Command) => void): Perform =>
   (group, command) => {
@@ -43,7 +43,10 @@ const at =
 const event = (what: (command: Command) => RaftEvent): Perform =>
   at((group, member, command) => feed(group, member, what(command)))
 
-/** Names the proposal in the core's answer. A refusal comes at once, so all proposals can have the same. */
+/**
+ * The token that identifies a proposal in the core's answer. All proposals can share one token, because a refusal comes
+ * at once.
+ */
 const TOKEN = 1
 
 const COMMANDS: Readonly<Record<string, Perform>> = {
@@ -95,7 +98,7 @@ const COMMANDS: Readonly<Record<string, Perform>> = {
   },
 }
 
-/** @returns What the command printed; `ok` when that is nothing. */
+/** Performs one command of a script. @returns The command's output, or `ok` if it printed nothing. */
 export function performInteraction(group: Group, command: Command): string {
   group.output.length = 0
   const perform = Object.hasOwn(COMMANDS, command.name) ? COMMANDS[command.name] : undefined
@@ -108,20 +111,26 @@ function tick(group: Group, member: Member, count: number): void {
   for (let at = 0; at < count; at++) feed(group, member, { kind: 'tick' })
 }
 
-/** `none` hides what the core does, for the parts of a script that only prepare the scenario. */
+/** Sets the log level. `none` hides what the core does, for the parts of a script that only prepare the scenario. */
 function setLevel(group: Group, level = ''): void {
   if (!['none', 'info'].includes(level)) throw new ScriptError(`log-level is none or info, not "${level}"`)
   group.isQuiet = level === 'none'
 }
 
-/** `deliver-msgs 1 2 drop=(3) type=MsgApp`: delivers to 1 and 2, and loses what is on its way to 3. */
+/**
+ * Performs a command such as `deliver-msgs 1 2 drop=(3) type=MsgApp`, which delivers the appends for members 1 and 2
+ * and drops those for member 3.
+ */
 function deliverMessages(group: Group, command: Command): void {
   const kind = valueOf(command, 'type')
   for (const id of membersOf(command)) deliver(group, id, kind)
   for (const id of valuesOf(command, 'drop')) deliver(group, parseMember(id), kind, true)
 }
 
-/** `propose-conf-change 1 transition=explicit`, and `v2 l3` on the next line. */
+/**
+ * Parses the change of a command such as `propose-conf-change 1 transition=explicit`, which has `v2 l3` on its next
+ * line.
+ */
 function changeOf(command: Command): ConfigurationChange {
   allowKeys(command, ['transition'])
   const transition = valueOf(command, 'transition') ?? 'auto'
@@ -137,7 +146,10 @@ function compact(group: Group, member: Member): void {
   feed(group, member, { kind: 'compact', index: log.applied, data: new TextEncoder().encode(member.state) })
 }
 
-/** `send-snapshot 1 3`: the state of 1 goes to 3 without the core of 1 knowing. */
+/**
+ * Performs a command such as `send-snapshot 1 3`, which sends the state of member 1 to member 3 without involving the
+ * core of member 1.
+ */
 function sendSnapshot(group: Group, command: Command): void {
   const [from, to = ''] = membersOf(command)
   const { raft, state } = memberAt(group, from)

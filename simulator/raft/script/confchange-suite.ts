@@ -1,4 +1,7 @@
-/** `simple`, `enter-joint` and `leave-joint`: changes of one configuration, one after the other, as rules without a group. */
+/**
+ * The script commands `simple`, `enter-joint` and `leave-joint`. They apply successive changes to one configuration,
+ * which tests the rules of membership changes without a group.
+ */
 import { NOBODY } from '../../../protocols/raft/configuration.ts'
 import { enterJoint, leaveJoint, type Outcome, simple } from '../../../protocols/raft/confchange.ts'
 import type { Configuration, SingleChange } from '../../../protocols/raft/types.ts'
@@ -17,7 +20,7 @@ const CHANGES: Readonly<Record<string, Change>> = {
 
 export const CONFCHANGE_COMMANDS = Object.keys(CHANGES)
 
-/** @returns A function that performs commands in turn, each on what the one before it left. */
+/** @returns A function that performs commands in turn, each on the configuration that the previous command produced. */
 export function newConfchangeSuite(): (command: Command) => string {
   let configuration = NOBODY
   return (command) => {

@@ -18,7 +18,7 @@ export type Command = {
   readonly arguments: readonly Argument[]
   /** The lines between the command line and the separator, trimmed. */
   readonly input: string
-  /** From 1. */
+  /** The command's line number in the script, counted from 1. */
   readonly line: number
 }
 
@@ -103,7 +103,10 @@ function inputOf(lines: Lines): string {
   return input.join('\n').trim()
 }
 
-/** `word`, `word=value`, `word=` or `word=(value, value)`; a word or a value may have parentheses in it. */
+/**
+ * Splits a command line into arguments of the forms `word`, `word=value`, `word=` and `word=(value, value)`. A word or
+ * a value may contain parentheses.
+ */
 function tokens(line: string, at: number): Argument[] {
   const found: Argument[] = []
   for (let rest = line.trim(); rest !== '';) {
@@ -120,7 +123,7 @@ function tokens(line: string, at: number): Argument[] {
   return found
 }
 
-/** Up to the parenthesis that closes the first. */
+/** Returns the length of the parenthesised list with which the text begins, or -1 if the list is not closed. */
 function lengthOfList(text: string): number {
   let depth = 0
   return text.split('').findIndex((letter) => (depth += depthOf(letter)) === 0) + 1 || -1
@@ -128,7 +131,7 @@ function lengthOfList(text: string): number {
 
 const depthOf = (letter: string): number => (letter === '(' ? 1 : letter === ')' ? -1 : 0)
 
-/** The values between commas, except commas inside parentheses. */
+/** Splits a list at its commas, except at commas inside parentheses. */
 function valuesOf(list: string): string[] {
   const values = ['']
   let depth = 0
@@ -161,7 +164,7 @@ function nextExpected(lines: Lines): string {
 
 const ended = (text: string): string => (text === '' || text.endsWith('\n') ? text : `${text}\n`)
 
-/** An output with its separators. It ends with a line end, which gives the blank line after it. */
+/** Returns an output with its separators. The output's final line end produces the blank line after it. */
 function framed(output: string): string[] {
   const hasBlankLine = /^[\t ]*\n/m.test(output)
   return hasBlankLine

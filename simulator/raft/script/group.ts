@@ -1,7 +1,7 @@
 /**
- * The members of a script, and the messages between them. Each member is the real core with the least of a host around
- * it: a disk, and a state machine that appends the data of every entry. Nothing happens until the script says so: the
- * core's effects wait for `process-ready`, messages for `deliver-msgs`.
+ * The members of a script, and the messages between them. Each member is the real core with a minimal host around it: a
+ * disk, and a state machine that appends the data of every entry. Nothing happens until the script says so: the core's
+ * effects wait for `process-ready`, messages for `deliver-msgs`.
  *
  *   event ─step─▶ effects ─processReady─▶ writes, messages, entries to apply ─▶ events `stored`, `message`, `applied`
  */
@@ -17,11 +17,11 @@ type Write = Extract<RaftEffect, { kind: 'store' }>
 export type Member = {
   readonly id: MemberId
   readonly raft: Raft
-  /** Writes and applies end only when the script says so; otherwise both end with `process-ready`. */
+  /** If set, writes and applies complete only when the script says so. Otherwise both complete during `process-ready`. */
   readonly isAsync: boolean
-  /** What the core asked for and `process-ready` has not begun. */
+  /** The core's effects that `process-ready` has not performed yet. */
   effects: RaftEffect[]
-  /** In progress, oldest first, with the messages that may leave only after them. */
+  /** The writes in progress, oldest first, each with the messages that may be sent only after it. */
   readonly writes: { readonly write: Write; readonly messages: Message[] }[]
   readonly applies: (readonly Entry[])[]
   disk: readonly Entry[]
@@ -31,7 +31,7 @@ export type Member = {
 
 export type Group = {
   readonly members: Map<MemberId, Member>
-  /** Sent, and neither delivered nor lost. */
+  /** The messages in flight: sent, and neither delivered nor dropped. */
   messages: Message[]
   isQuiet: boolean
   /** What the command in progress has printed. */
@@ -61,7 +61,7 @@ export function feed(group: Group, member: Member, event: RaftEvent): void {
   member.effects.push(...effects)
 }
 
-/** Performs the effects so far. What follows from them waits for the next time. */
+/** Performs a member's pending effects. Effects that result from them wait for the next call. */
 export function processReady(group: Group, member: Member): void {
   for (const effect of member.effects.splice(0)) perform(group, member, effect)
   if (member.isAsync) return
@@ -79,7 +79,7 @@ function perform(group: Group, member: Member, effect: RaftEffect): void {
   queue.push(effect.message)
 }
 
-/** The oldest write is on disk. */
+/** Completes a member's oldest write, and sends the messages that waited for it. */
 export function endWrite(group: Group, member: Member): void {
   const ended = member.writes.shift()
   if (ended === undefined) return
@@ -91,7 +91,7 @@ export function endWrite(group: Group, member: Member): void {
   feed(group, member, { kind: 'stored', token })
 }
 
-/** The state machine has taken the oldest entries that it was given. */
+/** Applies the oldest pending batch of entries to a member's state machine. */
 export function endApply(group: Group, member: Member): void {
   const entries = member.applies.shift()
   const last = entries?.at(-1)
@@ -102,7 +102,10 @@ export function endApply(group: Group, member: Member): void {
   feed(group, member, { kind: 'applied', index: last.index })
 }
 
-/** Delivers or loses what is on its way to a member. `kind`: only messages of that kind. */
+/**
+ * Delivers the messages in flight to a member, or drops them if `isLost` is set. If `kind` is given, only messages of
+ * that kind are affected.
+ */
 export function deliver(group: Group, to: MemberId, kind?: string, isLost = false): void {
   const isDue = (message: Message): boolean =>
     message.to === to && (kind === undefined || message.kind === kind)
@@ -118,10 +121,13 @@ export function deliver(group: Group, to: MemberId, kind?: string, isLost = fals
   }
 }
 
-/** More rounds than any script needs: members that never stop answering each other are a fault. */
+/**
+ * The most rounds of `stabilize`. No script needs as many, so reaching the limit means that members never stop
+ * answering each other.
+ */
 const ROUNDS_MAX = 1_000
 
-/** Does what is due at these members, in rounds, until nothing is. */
+/** Performs the effects, messages, writes and applies of these members in rounds, until no work is left. */
 export function stabilize(group: Group, members: readonly Member[]): void {
   const isBusy = ({ id, effects, writes, applies }: Member): boolean =>
     effects.length + writes.length + applies.length > 0 || group.messages.some(({ to }) => to === id)

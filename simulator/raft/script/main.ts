@@ -1,6 +1,6 @@
 /**
- * `npm run --silent raft:script -- FILE...`: runs Raft scripts (docs/internals/raft-scripts.md) and prints each with the new
- * output of its commands. So the output of a script that still holds is the script itself.
+ * `npm run --silent raft:script -- FILE...`: runs Raft scripts (docs/internals/raft-scripts.md) and prints each with
+ * the new output of its commands. So the output of a script that still passes is the script itself.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -55,7 +55,7 @@ function run(file: string): number {
   }
 }
 
-/** Line by line; a line that is in both is printed once. */
+/** Returns a line-by-line diff of a command's recorded and actual output. */
 function difference(file: string, { command, expected, actual }: Step): string {
   const [was, is] = [expected.split('\n'), actual.split('\n')]
   const lines: string[] = []

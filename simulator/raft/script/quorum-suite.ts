@@ -1,5 +1,6 @@
 /**
- * `committed` and `vote`: what one or two majorities make of the given indexes and votes.
+ * The script commands `committed` and `vote`, which compute the commit index or the election result of a simple or
+ * joint configuration.
  *
  *   committed cfg=(1,2,3) cfgj=(3,4) idx=(_,5,6,7)      one value for each voter, in the order named; `_`: unknown
  *   vote cfg=(1,2,3) votes=(y,n,_)

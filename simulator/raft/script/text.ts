@@ -1,4 +1,4 @@
-/** Says in one line each what a core did: its transitions, its effects, messages, entries, progress. */
+/** Formats a core's transitions, effects, messages, entries and progress, each as one line of text. */
 import { describeConfiguration } from '../../../protocols/raft/confchange.ts'
 import { decodeChange, isVoter } from '../../../protocols/raft/configuration.ts'
 import { message as codec, type Message } from '../../../protocols/raft/messages.ts'
@@ -10,7 +10,7 @@ import { changesText } from './arguments.ts'
 export const configurationText = (configuration: Configuration): string =>
   describeConfiguration(configuration, (member) => member)
 
-/** What an event changed: role, term and leader, the commit index, the configuration. */
+/** Describes how an event changed the role, term, leader, commit index and configuration. */
 export function transitions(before: Raft, { role, term, leader, log, configuration }: Raft): string[] {
   const lines: string[] = []
   if (role !== before.role || term !== before.term || leader !== before.leader) {
@@ -23,7 +23,7 @@ export function transitions(before: Raft, { role, term, leader, log, configurati
   return lines
 }
 
-/** Nothing for what a transition or a write says already. */
+/** Describes an effect. Returns no line for an effect that the line of a transition or a write already covers. */
 export function effectText(effect: RaftEffect): string[] {
   switch (effect.kind) {
     case 'role':
@@ -52,7 +52,7 @@ export function effectText(effect: RaftEffect): string[] {
   }
 }
 
-/** `MsgApp to 2: term=1 index=11 logTerm=1 entries=[1/12 "a"] commit=11` */
+/** Formats a message, for example as `MsgApp to 2: term=1 index=11 logTerm=1 entries=[1/12 "a"] commit=11`. */
 export function messageText(message: Message, direction: string): string {
   // The codec puts fields into the order of the wire format, however the core's code writes them.
   const {
@@ -69,10 +69,13 @@ export function messageText(message: Message, direction: string): string {
   return `${kind} ${direction}:${fieldsText({ ...fields, entries })}`
 }
 
-/** Says nothing new in a script, where a snapshot is one part. */
+/**
+ * The fields of a snapshot message that are not printed. They add nothing in a script, where a snapshot has only one
+ * part.
+ */
 const OMITTED = ['checksum', 'total', 'last']
 
-/** ` name=value` for each field that is not zero, false or empty. */
+/** Returns ` name=value` for each field that is not zero, false or empty. */
 function fieldsText(fields: object): string {
   return Object.entries(fields)
     .filter(([name]) => !OMITTED.includes(name))
@@ -96,7 +99,7 @@ const dataText = (data: Uint8Array): string => JSON.stringify(new TextDecoder().
 const snapshotText = ({ term, index, configuration, data }: Snapshot): string =>
   `${term}/${index} ${configurationText(configuration)} ${dataText(data)}`
 
-/** `[1/12 "a", 1/13 change v4]`, each with its term and index. */
+/** Formats entries with their terms and indexes, for example as `[1/12 "a", 1/13 change v4]`. */
 export const entriesText = (entries: readonly Entry[]): string =>
   entries.length === 0 ? '' : `[${entries.map(entryText).join(', ')}]`
 
@@ -112,7 +115,7 @@ export function memberText({ config, role, term, vote, leader, log, configuratio
   return `${role}, ${seat}:${fieldsText({ term, vote, leader, commit: log.commit, applied: log.applied })}`
 }
 
-/** What a leader knows of a member's log. */
+/** Formats a leader's replication progress for one member. */
 export function progressText(progress: Progress): string {
   const { state, match, next, inflight, pendingSnapshot, recentActive } = progress
   const flags = [isPaused(progress) ? ' paused' : '', recentActive ? '' : ' inactive']

@@ -16,10 +16,10 @@ export type Stage = {
 type Action = (stage: Stage, shop: FleetSite) => void
 
 export const PROJECT = 'retail'
-/** A VM beside the fleet's, for queued commands. */
+/** A VM outside the fleet, which is the target of queued commands. */
 export const KIOSK = { name: 'kiosk', memoryMiB: 16 }
 
-/** With how often each is drawn. */
+/** The actions, each with the weight with which it is drawn. */
 export const ACTIONS: readonly (readonly [number, Action])[] = [
   [3, cut],
   [3, (stage, shop) => crash(stage, stage.dice.pick(shop.hosts))],
@@ -27,7 +27,7 @@ export const ACTIONS: readonly (readonly [number, Action])[] = [
   [
     4,
     (stage, shop) => {
-      // The files have only even sizes.
+      // A local change sets an odd memory size, and so cannot be confused with a revision, whose sizes are even.
       const memoryMiB = 33 + 2 * stage.dice.below(48)
       change(stage, shop, ['vm.set', { changes: { memoryMiB } }], 'memory', memoryMiB)
     },
@@ -87,7 +87,7 @@ function change(
   const [name, at] = [stage.dice.pick([FLEET, FLEET, `${FLEET}-2`]), stage.dice.pick(shop.hosts)]
   if (!shop.vms.has(name) || !at.running) return
   if (reportAt(at)?.state === 'updating') stage.moment('local change during an update')
-  // A prune or a lower count may stop what was started.
+  // A local start need not last, because a prune or a lower count of the fleet may stop the VM again.
   type(stage, at, method, { name, ...params }, shop.asked(name, aspect, value, value !== 'running'))
 }
 
@@ -98,7 +98,11 @@ function cut(stage: Stage, shop: FleetSite): void {
   queue(stage, shop)
 }
 
-/** As soon as it is carried out the staff undo it, so that the VM is again as the command expects it, and the answer may be lost. */
+/**
+ * Queues a command for a shop that is cut off. As soon as the command is carried out, the shop is cut off again, so
+ * that the answer may be lost. The shop's operators also undo the change, so that a wrongly repeated command would take
+ * effect again.
+ */
 function queue(stage: Stage, shop: FleetSite): void {
   const {
     cluster: { network, world },
@@ -134,7 +138,7 @@ function queue(stage: Stage, shop: FleetSite): void {
       params: { changes: { memoryMiB } },
     }
     shop.queued.set(id, { vm, memoryMiB, times: 0, onSeen })
-    // A script that has lost the answer sends it again.
+    // The command is sent twice, as by a script that has lost the first answer.
     for (const ms of [0, dice.below(10_000)]) world.after(ms, () => type(stage, office, 'queue.add', command))
     if (dice.chance(0.2)) set(KIOSK.memoryMiB + 1)
   })
