@@ -1,4 +1,4 @@
-/** The loops that every peer runs, whichever features it has loaded. */
+/** Lists the loops that every peer runs, whichever features it has loaded. */
 import { routineOf, sleep } from '../base/routine.ts'
 import { fleetsOf } from '../state/mesh-fleets.ts'
 import { isRemoved } from '../state/mesh.ts'
@@ -24,10 +24,10 @@ import { RESERVATION_EXPIRY } from './moves/host/reservations.ts'
 import { SITE_TIES } from './moves/host/site-ties.ts'
 import { DELETED_MOVES, FORWARDED_COMMANDS, UNRECORDED_ARRIVALS } from './moves/host/homes.ts'
 
-/** Between two looks at an interrupted job. */
+/** The pause between two attempts to resolve an interrupted job. */
 const LOOK_MS = 1_000
 
-/** Only a start of the peer finds interrupted jobs. */
+/** The ids of the interrupted jobs. The list is computed once, because such jobs appear only when the peer starts. */
 const interruptedAtStart = memory(({ jobs }) =>
   jobs.list().flatMap(({ id }) => (jobs.interrupted(id) ? id : [])),
 )
@@ -48,7 +48,10 @@ const INTERRUPTED_JOBS: Loop<Context> = {
   },
 }
 
-/** Takes removed peers off the site's hosts. A removed peer keeps its own VMs, so it does not take itself off. */
+/**
+ * The loop that deletes removed peers from the site's list of hosts. A removed peer keeps its own VMs, so it does not
+ * delete itself.
+ */
 const REMOVED_HOSTS: Loop<Context> = {
   name: 'removed-hosts',
   on: 'site-leader',
@@ -73,7 +76,8 @@ const FLEET_TRACING: Loop<Context> = {
   run(context) {
     const { role, state } = context.agreement.mesh
     const { clock, spans } = context.ports
-    // What a peer reads from its log at a start has been traced before.
+    // The first pass emits no spans, because the state that a peer reads from its log at startup has already been
+    // traced.
     spans?.sawFleets(fleetsOf(state), tracing(context).hasBegun && role === 'leader', clock.wallMs())
     tracing(context).hasBegun = true
     return { restMs: Infinity }

@@ -1,4 +1,4 @@
-/** `network create`, `list` and `delete`. */
+/** Handles `network create`, `network list` and `network delete`. */
 import { NETWORKS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { gatewayOf, NETWORK_MTU } from '../../../protocols/networks.ts'
@@ -25,11 +25,14 @@ import { networksIn } from './addresses.ts'
 import { isOnNetwork } from '../../state/site-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Most hosts that are asked need a dial first. */
+/** The parallelism and the timeout for asking hosts about their LANs. Most hosts must be dialled first. */
 const ASKED = { atOnce: 32, timeoutMs: 4_000 }
-/** A site can be cut off as soon as the command has ended, so it waits this long for all of them to get blocks. */
+/**
+ * The time that `network create` waits for all sites to get address blocks, because a site may be cut off as soon as
+ * the command has ended.
+ */
 const BLOCKS_MS = 10_000
-/** A refusal names this many VMs and sites at most. */
+/** The most VMs and sites that a refusal names. */
 const NAMED_MAX = 8
 
 export const NETWORK_HANDLERS = {

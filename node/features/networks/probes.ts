@@ -1,4 +1,7 @@
-/** What the hosts at both ends do for `network check`. They send packets only to guests of their own router, and through its tunnels. */
+/**
+ * Runs the probes of `network check` on the hosts at both ends. A host sends packets only to the guests of its own
+ * router, and through that router's tunnels.
+ */
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'
@@ -37,7 +40,7 @@ export const NETWORK_PROBES = {
   },
 } satisfies Handlers
 
-/** The plan of this host's router, which must serve the address. */
+/** Returns the plan of this host's router once it is applied. Fails if the router does not serve the address. */
 function* appliedPlan(context: Context, network: string, address: string): Routine<RouterPlan> {
   yield* untilRouted(context, network)
   const plan = context.routing.plans().find((each) => each.id === network && isHere(each, address))

@@ -1,4 +1,7 @@
-/** `network rule`. What the rules mean: node/drivers/network/verdict.ts. */
+/**
+ * Handles `network rule`, which edits a network's firewall rules. node/drivers/network/verdict.ts defines what the
+ * rules mean.
+ */
 import { RESERVED_TAGS } from '../../../protocols/networks.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { printRule, whyNoRule } from '../../drivers/network/rule-text.ts'

@@ -1,4 +1,4 @@
-/** The tunnels of a peer, with what they need to know of its mesh. */
+/** Creates a peer's `Tunnels`, and connects them to the state of its mesh. */
 import type { Identity } from '../../../storage/records.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import type { Observation } from '../../observation/observation.ts'

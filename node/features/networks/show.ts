@@ -1,4 +1,4 @@
-/** `network show`, from what this peer knows. */
+/** Handles `network show`, without asking other peers. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { numberOf, printAddress, rangeOf } from '../../../protocols/ipv4.ts'
 import type { NetworkDetail } from '../../rpc/operations/network-access.ts'

@@ -6,20 +6,23 @@ import type { MeshNetwork } from '../../state/networks.ts'
 import { find } from '../../toolkit/lookup.ts'
 import type { Context } from './context.ts'
 
-/** For the card of a VM that was just created at another site. */
+/** The time to wait for gossip about the NIC of a VM that was just created at another site. */
 const NEWS_MS = 2_000
 
-/** Repeats a search until it succeeds, or news from other sites have had time to arrive. */
+/** Repeats a search until it succeeds, or until gossip from other sites has had time to arrive. */
 export function* untilFound<T>(search: () => Outcome<T>): Routine<Outcome<T>> {
   yield* poll(NEWS_MS, () => search().ok)
   return search()
 }
 
-/** `web.hill.internal` as `hill/web`. */
+/** Converts a DNS name such as `web.hill.internal` to `hill/web`. */
 export const withoutDomain = (typed: string): string =>
   typed.endsWith('.internal') ? typed.split('.').slice(0, -1).reverse().join('/') : typed
 
-/** A service has no `vm`. It comes before a VM of its name, which is then `site/name`. */
+/**
+ * Resolves a name to a service or a VM. The result for a service has no `vm`. A service takes precedence over a VM of
+ * the same name, which must then be typed as `site/name`.
+ */
 export function findTarget(
   { config, routing }: Context,
   network: MeshNetwork,

@@ -1,4 +1,4 @@
-/** This host's tunnels, for operators and for Prometheus. */
+/** Reports this host's tunnels to operators and to Prometheus. */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'

@@ -28,9 +28,12 @@ import type { Context, Handlers } from './context.ts'
 
 type Terms = Omit<Change, 'command'>
 
-/** Stands for an address until it is issued. */
+/** The placeholder for an address that has not been issued yet. */
 const UNISSUED: Held = { address: '0.0.0.0', serial: 1 }
-/** After these the log does not have the way. After any other failure its addresses stay taken. */
+/**
+ * The failures that prove that the log does not have the new ingress, so that its addresses can be released. After any
+ * other failure they stay allocated.
+ */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NAME_TAKEN',
   'NETWORK_CHANGED',
@@ -115,7 +118,10 @@ export const NETWORK_WAYS = {
   },
 } satisfies Handlers
 
-/** Issues the address of a new entry host, and writes that of a laptop into `way`. */
+/**
+ * Opens an ingress on a host. It issues an address for a new ingress host and for a laptop, and writes the laptop's
+ * address into `way`.
+ */
 function* open(context: Context, terms: Terms, host: PeerId, way: Opening): Routine<NetworkChange> {
   const { dryRun, network } = terms
   const held = network.entries?.[host] === undefined ? { ...UNISSUED } : undefined
@@ -141,7 +147,10 @@ function* open(context: Context, terms: Terms, host: PeerId, way: Opening): Rout
 const close = (context: Context, terms: Terms, host: PeerId, way: Closing): Routine<NetworkChange> =>
   commit(context, { ...terms, command: { kind: 'way-close', network: terms.network.id, host, way } })
 
-/** The one entry host that has this way in. @throws GodwitError NOT_FOUND, USAGE */
+/**
+ * Returns the only ingress host that matches `has`.
+ * @throws GodwitError NOT_FOUND if no host matches, or USAGE if several do.
+ */
 function hostWith(
   context: Context,
   network: MeshNetwork,
@@ -168,7 +177,7 @@ function freeName(network: MeshNetwork): string {
   for (let number = 1; ; number++) if (!taken.has(`laptop-${number}`)) return `laptop-${number}`
 }
 
-/** Why clients of the port would get no answer. */
+/** Returns notes that explain why clients of a published port would get no answer. */
 function portNotes({ routing }: Context, network: MeshNetwork, published: EntryPort): string[] {
   const [cards, { name, protocol, targetPort: port }] = [routing.cardsOf(network.id), published]
   const rules = { ...network, tags: { ...tagsOf(network, cards), lan: [UNISSUED.address] } }

@@ -1,4 +1,7 @@
-/** The choice of a host for a command: `vm create`, a move, a failover. It steers around those that are not in the log yet. */
+/**
+ * Chooses the host for `vm create`, a move or a failover. It takes account of recent choices that are not in the log
+ * yet.
+ */
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Routine, suspend } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
@@ -12,15 +15,27 @@ import type { Context } from './context.ts'
 
 type Peer = Pick<Context, 'memories' | 'ports'>
 
-/** From the check of a move until its mark or reservation, over a slow link. */
+/**
+ * The time for which a choice is remembered. It covers the time from a move's preflight until the log has the move or
+ * its reservation, over a slow link.
+ */
 const CHOSEN_MS = 10_000
 
-/** The latest choices for VMs with ties. Some were only forecasts, so they refuse nothing and allow nothing: the log decides. */
+/**
+ * The recent choices for VMs with `apart` or `together` rules. Some of them were only forecasts, so they only set a
+ * preference, and the log decides what is allowed.
+ */
 const choicesOf = memory<Map<VmId, Supposed & { readonly atMs: number }>, Peer>(() => new Map())
 
-/** More choices than this do not wait for their turn, and the log may refuse some of them. */
+/**
+ * The longest queue of choices. Further choices run without waiting for their turn, and the log may refuse some of
+ * them.
+ */
 const WAITING_MAX = 256
-/** Choices take turns, because each has to see the result of the one before. The first in the list is in progress. */
+/**
+ * The queue of choices, which run one at a time because each must see the result of the previous one. The first entry
+ * is in progress.
+ */
 const waitingOf = memory<(() => void)[], Peer>(() => [])
 
 export function* choose(
@@ -67,5 +82,5 @@ function* choosing(
   return placed
 }
 
-/** Call this once the log has the VM, or never will. */
+/** Forgets the choice for a VM. Call it once the log has the VM, or never will. */
 export const forgetChoice = (peer: Peer, vm: VmId): void => void choicesOf(peer).delete(vm)

@@ -1,4 +1,4 @@
-/** What this feature sees of its peer. It may import only the features that it names here. */
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfMesh } from '../mesh/context.ts'
 import type { SiteLoad } from '../../observation/history/site-load.ts'
@@ -13,12 +13,15 @@ export type Context = OfImages &
   }
 export type Handlers = HandlersOf<Context>
 
-/** What the leader of a site remembers between its plans (balance/). */
+/** The state that a site's leader keeps in memory between its balancing runs (balance/). */
 type Balance = {
   load?: SiteLoad | undefined
-  /** The leader holds the advice here while an older peer keeps it out of the site's log. */
+  /**
+   * The balancer's advice, which is kept in memory while a peer of an older release prevents storing it in the site's
+   * log.
+   */
   advice?: Advice | undefined
-  /** Why the last run of the administrator's program has failed; empty if it has not. */
+  /** The reason why the last run of the administrator's placement program failed, or an empty string. */
   fault: string
   isReplaying?: boolean
 }

@@ -1,4 +1,7 @@
-/** Lists named devices. A site's log has their names and holders, and the samples of its hosts their faults. */
+/**
+ * Lists the named devices of hosts. Their names and the VMs that hold them come from the site's log, and their faults
+ * from the hosts' samples.
+ */
 import { compare } from '../../base/collections.ts'
 import { faultAmong } from '../../placement/devices.ts'
 import type { DeviceView } from '../../rpc/operations/devices.ts'

@@ -1,4 +1,4 @@
-/** The VMs that drains took from a host, as its site's log has them (node/state/drained.ts). */
+/** Lists the VMs that drains have moved off a host, from the log of its site (node/state/drained.ts). */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must, refuseIf } from '../../../protocols/outcome.ts'
@@ -24,7 +24,8 @@ export const DRAINED = {
       )
       .map((each) => ({ id: each.vm, name: each.name, hostId: each.at }))
     const drains = Object.values(state.plans ?? {}).filter((plan) => plan.drains === id)
-    // The log learns of a take at another site a moment after the job has ended.
+    // The VMs of ended drains are checked too, because the site's log learns of a take at another site a moment after
+    // the job has ended.
     const isMoving = drains.some(
       ({ endedMs, steps }) =>
         endedMs === undefined || steps.some(({ job, subject }) => state.vms[subject]?.move?.m === job),
@@ -33,7 +34,10 @@ export const DRAINED = {
   },
 } satisfies Handlers
 
-/** A move to a host may follow the end of its drain at once, before this peer's copy of the mesh's log has that. */
+/**
+ * Catches up with the mesh's log if a host appears to be drained. A move to the host may directly follow the end of its
+ * drain, before the local copy of the log shows that end.
+ */
 export function* catchUpIfDraining(context: Context, host: PeerId | null | undefined): Routine {
   if (context.agreement.mesh.state.peers[host ?? '']?.draining === true) yield* tryToCatchUp(context, 'mesh')
 }

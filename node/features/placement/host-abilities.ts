@@ -1,4 +1,7 @@
-/** What guests can have on the hosts of this site. Hosts publish it with their samples; one that was just started is asked. */
+/**
+ * Learns which features the hosts of this site can offer to guests (their abilities). Hosts publish them with their
+ * samples, and a host that has just started is asked directly.
+ */
 import { FAST_DISKS, MACHINE_LAYOUT_THREE, STACKS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
@@ -8,12 +11,15 @@ import type { Rules } from '../../vm/placement-rules.ts'
 import { measureRoundTrips } from './round-trips.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** An operator waits for it. */
+/** The timeout for a host's answer, which is short because an operator waits. */
 const ANSWER_MS = 1_000
 
 export type AbilitiesByHost = ReadonlyMap<PeerId, Abilities | undefined>
 
-/** Asks the hosts whose samples have not arrived yet. A host that does not answer runs an older version. */
+/**
+ * Asks the connected hosts whose samples have not arrived yet for their abilities. A host that does not answer is
+ * assumed to run an older release.
+ */
 export function* learnAbilities(context: Context): Routine<AbilitiesByHost> {
   const { agreement, config, observation, ports } = context
   const learnt = new Map<PeerId, Abilities | undefined>()
@@ -37,7 +43,7 @@ export function* learnHosts(context: Context, rules: Rules | undefined): Routine
   return yield* learnAbilities(context)
 }
 
-/** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
+/** Returns the newest machine layout that all peers of the mesh know, so that a VM can move to any of them. */
 export function latestLayout({ agreement: { mesh, site } }: Context): 2 | 3 | 4 | 5 {
   const level = Math.min(mesh.level, site.level)
   if (level >= FAST_DISKS) return 5

@@ -1,4 +1,7 @@
-/** Adds to a snapshot what is not in the specs: recorded load, earlier moves, and the answer of the administrator's program. */
+/**
+ * Adds to the planner's snapshot of a site the facts that are not in the specs: recorded load, earlier moves, and the
+ * answer of the administrator's placement program.
+ */
 import { type Routine, suspend } from '../../base/routine.ts'
 import { isMeasured, lengthOf, loadOf, type SiteLoad } from '../../observation/history/site-load.ts'
 import type { Snapshot, SnapshotVm } from '../../placement/planner/snapshot.ts'
@@ -14,7 +17,10 @@ import {
 import { runSearch } from './search.ts'
 import type { Context } from './context.ts'
 
-/** Between two yields: a few ms if each VM gets a value for each of 256 hosts. */
+/**
+ * The number of VMs that are processed between two yields. That takes a few ms if each VM gets a value for each of 256
+ * hosts.
+ */
 const VMS_AT_ONCE = 64
 
 export function* mapVms(
@@ -26,7 +32,11 @@ export function* mapVms(
   return { ...snapshot, vms }
 }
 
-/** @param load By default what this peer has read last. A VM that is wanted off has none, whatever it has used. */
+/**
+ * Adds the recorded load and the earlier moves to a snapshot. A VM that should be off gets no load, whatever it has
+ * used.
+ * @param load Defaults to the load that this peer has read last.
+ */
 export function* withLoad(
   context: Context,
   snapshot: Snapshot,
@@ -37,7 +47,7 @@ export function* withLoad(
   const past = withPast(site, agreement.mesh.state, nowMs)
   if (load === undefined) return yield* mapVms(snapshot, past)
   const length = lengthOf(load)
-  // A host that sleeps or is only imagined has no load to know.
+  // A sleeping or hypothetical host has no load, so it is not marked as unmeasured.
   const hosts = snapshot.hosts.map((host) =>
     host.state === 'asleep' || !(host.id in site.hosts) || isMeasured(load, host.id, nowMs)
       ? host
@@ -49,7 +59,10 @@ export function* withLoad(
   }))
 }
 
-/** Undefined without a program, and if it fails: the default applies then. The journal gets each new fault once. */
+/**
+ * Runs the administrator's placement program. Returns `undefined` if there is none or if it fails, and the default
+ * placement then applies. Each new fault is recorded once in the journal.
+ */
 export function* askProgram(
   { balance, config, ports }: Context,
   snapshot: Snapshot,

@@ -1,4 +1,4 @@
-/** `peer label`: changes the labels of a host in its site's log. The host need not answer. */
+/** Handles `peer label`: changes the labels of a host in its site's log. The host need not answer. */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { LABELS_MAX, PROPOSE_MS } from '../../../protocols/limits.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -16,7 +16,7 @@ import { warningOf } from './rule-checks.ts'
 import { runSearch } from './search.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** VMs in one answer. */
+/** The most warnings about VMs in one answer. */
 const WARNINGS_MAX = 64
 
 export const HOST_LABELS = {
@@ -55,13 +55,16 @@ function* label(
   const broken = yield* runSearch(newBreaches(context, { ...host, labels }))
   if (!dryRun) {
     yield* proposeSite(context, { kind: 'host-label', host: id, set, remove })
-    // The next command reads the labels here.
+    // This peer catches up, because the operator's next command reads the labels from its copy of the log.
     yield* tryToCatchUp(context, 'site')
   }
   return { id, name, site, labels, warnings: [...unknown, ...broken].slice(0, WARNINGS_MAX) }
 }
 
-/** Only the host's VMs and the members of their groups can be concerned. */
+/**
+ * Returns a warning for each placement rule that a host's new labels would break. Only the host's VMs and the members
+ * of their groups can be affected.
+ */
 function* newBreaches(context: Context, changed: SiteState['hosts'][string]): Generator<void, string[]> {
   const { state } = context.agreement.site
   const [all, hosts] = [Object.values(state.vms), hostsWithoutLoad(context)]

@@ -1,4 +1,7 @@
-/** Reads the recorded load from the hosts of this site, and from no other peer. A repeated read asks each for its two newest values. */
+/**
+ * Reads the recorded load from the hosts of this site, and from no other peer. A repeated read asks each host only for
+ * its two newest values.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import {
@@ -18,23 +21,26 @@ import { canAsk } from '../../toolkit/lookup.ts'
 import { runSearch } from './search.ts'
 import type { Context } from './context.ts'
 
-/** After the end of a step, hosts have recorded it. */
+/** The time after the end of a step of the load history by which all hosts have recorded that step. */
 export const RECORDED_MS = 2_000
-/** VMs times values in one answer: 400 KB at most. */
+/** The limit for the number of VMs times the number of values in one answer, which keeps it below 400 KB. */
 const ANSWER_VALUES_MAX = 12_000
-/** A host also has the history of VMs that have left it. */
+/** The allowance in an answer for VMs that have left a host, whose history the host still has. */
 const FORMER_VMS = 128
-/** Their answers may arrive in one turn of the event loop. */
+/**
+ * The number of hosts that are asked at once. It is small, because all their answers may have to be processed in one
+ * turn of the event loop.
+ */
 const HOSTS_AT_ONCE = 4
 
-/** Without witnesses. */
+/** Returns the hosts of this site, without its witnesses. */
 export const hostsOfSite = ({ agreement }: Context): PeerId[] =>
   Object.values(agreement.site.state.hosts).flatMap((host) => (isWitness(host) ? [] : host.id))
 
 export const reachedHosts = (context: Context): PeerId[] =>
   hostsOfSite(context).filter((id) => canAsk(context, id))
 
-/** Undefined on a peer that keeps no history, as in the simulator. */
+/** Returns the load of the site's hosts and VMs, or `undefined` on a peer that keeps no history, as in the simulator. */
 export function* readLoad(
   context: Context,
   stepMs: number,
@@ -73,7 +79,10 @@ function* readHost(context: Context, load: SiteLoad, host: PeerId, vmCount: numb
   }
 }
 
-/** A host records by its own clock. In whole readings, rounded down so that the newest one exists. */
+/**
+ * Returns how far a host's clock is ahead, because each host records its load by its own clock. The offset is rounded
+ * down to whole readings, so that the newest requested reading exists.
+ */
 function aheadMs({ observation, ports }: Context, host: PeerId): number {
   const seen = observation.sample(host)
   if (seen?.sample.wallMs === undefined) return 0

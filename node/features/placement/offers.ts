@@ -18,16 +18,16 @@ import { type Emulable, whyForeign } from '../../placement/architectures.ts'
 import { learnAbilities } from './host-abilities.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Sites without an offer that an answer names, and the length of each reason. */
+/** The most refusing sites that an answer names, and the longest text of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }
-/** No further round begins after this, so that the command gets its answer. */
+/** The time after which no further round of sites is asked, so that the command gets its answer before it times out. */
 const ROUNDS_MS = 8_000
 
 type Request<T> = {
   readonly id?: VmId
   readonly spec: Pick<NewSpec, 'memoryMiB'> & Emulable
   readonly isMetered: (site: string) => boolean
-  /** Has the site choose a host, without a change. */
+  /** Asks a site to choose a host, without changing anything. */
   readonly probe: (site: Site) => Routine<T & { readonly host: string }>
 }
 
@@ -40,7 +40,10 @@ export function* collectOffers<T>(context: Context, request: Request<T>): Routin
   const { clock } = context.ports
   const { spec } = request
   const { candidates, unasked } = candidatesFor(context, request)
-  /** The offers of hosts that would emulate the guest. They count only where every site would. */
+  /**
+   * The offers of hosts with another CPU architecture, which would emulate the guest. They are used only if every site
+   * would emulate it.
+   */
   const foreign: Offered<T>[] = []
   const refused: Refusal[] = []
   function* collect(site: Site): Routine<Offered<T>[]> {
@@ -101,7 +104,10 @@ function whyNot(failure: Failure): string {
   return failure.reasons.map(({ host, why }) => `${host} ${spelled(why)}`).join(', ')
 }
 
-/** On HOST_ASLEEP the command wakes that host, and asks again. */
+/**
+ * Builds the failure for a VM that no site accepts. HOST_ASLEEP takes precedence, because the command then wakes that
+ * host and asks again.
+ */
 export const noSiteFor = (vm: string, refusals: readonly Refusal[]): Failure =>
   refusals.find(({ failure }) => failure?.code === 'HOST_ASLEEP')?.failure ?? {
     code: 'NO_HOST',
@@ -117,7 +123,7 @@ export const choiceOf = (offers: readonly (Offer & Scored)[], refusals: readonly
 
 export const SITE_OFFERS = {
   *'site.offer'(context, { params: { host: id, rules, vm } }) {
-    // A host that has just joined has not published its architecture yet.
+    // The hosts are asked, because a host that has just joined has not published its architecture yet.
     const learnt = yield* learnAbilities(context)
     const host = reachableHosts(context, learnt, vm).find((each) => each.id === id || each.name === id)
     if (host === undefined) refuse({ code: 'NOT_FOUND', what: 'peer', name: id })

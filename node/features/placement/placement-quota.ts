@@ -15,7 +15,10 @@ import { ask } from '../../toolkit/ask.ts'
 import { readManifest } from '../images/store/stored-chunks.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
+/**
+ * The timeout for a host's answer, which is short because an operator waits. A host that answers later is accepted, and
+ * may still refuse when it downloads the images.
+ */
 const ANSWER_MS = 2_000
 
 export function* placeWithinQuota(
@@ -36,7 +39,10 @@ export function* placeWithinQuota(
 }
 
 export const PLACEMENT_QUOTA = {
-  /** Answers on the chosen host: QUOTA when it has no space for the missing parts of the images or for their disks, and cannot free enough. */
+  /**
+   * Fails with QUOTA if this host has no space for the missing chunks of the images or for their disks, and cannot free
+   * enough. Runs on the chosen host.
+   */
   *'image.room'({ retention, ports }, { params: { what, images, pool } }) {
     let bytes = 0
     for (const { image, dataBytes } of images) {

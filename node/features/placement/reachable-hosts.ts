@@ -1,4 +1,7 @@
-/** The hosts of this site for placement, with what only this peer knows of them. */
+/**
+ * Builds the list of this site's hosts for placement, and adds what this peer has observed of them, such as their
+ * reachability.
+ */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
@@ -11,11 +14,17 @@ import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 import { withSiteArchs } from '../../placement/architectures.ts'
 import type { Context } from './context.ts'
 
-/** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
+/**
+ * Returns the site's hosts, with unreachable hosts marked as unavailable. `vm` is the VM that is being placed, as in
+ * `hostsOf`.
+ */
 export const reachableHosts = (context: Context, learnt?: AbilitiesByHost, vm?: VmId): Host[] =>
   asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
 
-/** For a check of rules, which is spared the sums over all VMs: they have nothing committed, and no `vms`. */
+/**
+ * Returns the site's hosts with no committed resources and no `vms`. That is enough for checking placement rules, and
+ * avoids summing over all VMs.
+ */
 export function hostsWithoutLoad(
   context: Context,
   learnt?: AbilitiesByHost,
@@ -47,7 +56,7 @@ const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHo
     }),
   )
 
-/** Marks the hosts on which another VM has a port that this one forwards: it would not start there. */
+/** Marks a host as unavailable if another VM there uses a port that `vm` forwards, because `vm` would not start there. */
 export const withFreePorts = (
   { agreement }: Pick<Context, 'agreement'>,
   hosts: readonly Host[],
@@ -67,7 +76,8 @@ function unavailable(
 ): string {
   const refusal = refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
-    // It takes no grant yet, and its log may give way to one that lacks the VM.
+    // A peer whose data folder was replaced accepts no grant until it has caught up, and its log may yet be replaced by
+    // a log that lacks the VM.
     return unconfirmedGrants.whyCatchingUp() === undefined
       ? refusal
       : 'was replaced, and waits for the logs of its groups'

@@ -1,4 +1,4 @@
-/** The round trips that `rtt(SITE)` in a rule is compared with. */
+/** Provides the round-trip times with which `rtt(SITE)` in a placement rule is compared. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { poll, type Routine, spawn } from '../../base/routine.ts'
 import { rulesOf } from '../../placement/rules.ts'
@@ -8,7 +8,10 @@ import { connectedOf } from '../../toolkit/lookup.ts'
 import type { Rules } from '../../vm/placement-rules.ts'
 import type { Context } from './context.ts'
 
-/** What a host of this site has measured, or else this peer: most hosts are connected to few other sites. */
+/**
+ * Returns a host's round-trip time to a site. It falls back to this peer's own measurement, because most hosts are
+ * connected to few other sites.
+ */
 export function rttMsOf(context: Context, host: PeerId, siteName: string): number | undefined {
   const { agreement, config, observation, ports } = context
   const site = siteNamed(agreement.mesh.state, siteName)?.id
@@ -22,7 +25,7 @@ export function rttMsOf(context: Context, host: PeerId, siteName: string): numbe
   return measured.length === 0 ? undefined : Math.min(...measured)
 }
 
-/** An operator waits for it. A later answer serves the next command. */
+/** The timeout for a measurement, which is short because an operator waits. A later result serves the next command. */
 const MEASURE_MS = 1_500
 
 /** Connects to the sites that the rules name, if no round trip to them is known. */

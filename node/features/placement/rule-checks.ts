@@ -1,4 +1,4 @@
-/** Whether a site accepts the rules of a VM, and which rules are broken. */
+/** Checks whether a site accepts the placement rules of a VM, and finds the rules that are broken. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -18,12 +18,12 @@ import { hostsWithoutLoad } from './reachable-hosts.ts'
 import { runSearch } from './search.ts'
 import type { Context } from './context.ts'
 
-/** Compares them with those of the site's other VMs. */
+/** Refuses `apart` and `together` rules that contradict the rules of the site's other VMs. */
 export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
   const ties = tiesIn(spec.placement)
   if (ties.length === 0) return undefined
   const near = vmsAround(agreement.site.state, ties).filter((vm) => vm.id !== id && !vm.deleting)
-  // Rules have no defaults, and `specOf` takes long for a spec that it has not read yet.
+  // `agreedSpec` is enough here, because rules have no defaults. `specOf` is slow for a spec that it has not cached.
   const why = contradiction(
     spec,
     near.map((vm) => ({ ...agreedSpec(vm), name: vm.name })),
@@ -32,7 +32,10 @@ export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): 
   return ties.some(isBySite) ? agreement.mesh.lacks(PLACEMENT) : undefined
 }
 
-/** For a VM with a changed spec. A rule that its host breaks is accepted with a warning, if a move could mend that. */
+/**
+ * Checks the rules in a VM's changed spec, and returns warnings. A rule that the current host breaks is accepted with a
+ * warning if a move could satisfy it.
+ */
 export function checkNewRules(context: Context, vm: SiteVm): string[] {
   refuseIf(refusesRules(context, specOf(vm), vm.id))
   const hosts = hostsWithoutLoad(context)

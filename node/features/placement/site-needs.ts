@@ -1,4 +1,4 @@
-/** What this peer's site needs its hosts for, as any of its peers can tell. */
+/** Works out which hosts this site needs to keep awake, from facts that every peer of the site has. */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -45,7 +45,7 @@ function isLost({ config, observation }: Context, peer: PeerId): boolean {
   return peer !== config.identity.peer && !reachable && forMs >= REPLACE_MS
 }
 
-/** The peers of this site that answer, and are not on their way to sleep. */
+/** Returns the peers of this site that answer and are not going to sleep. */
 export const awakePeers = ({ agreement: { site }, config, observation }: Context): PeerId[] =>
   Object.keys(site.state.hosts).filter(
     (id) =>
@@ -53,7 +53,7 @@ export const awakePeers = ({ agreement: { site }, config, observation }: Context
       (id === config.identity.peer || observation.liveness.stateOf(id) === 'alive'),
   )
 
-/** Why each host may not sleep, whatever it hands over. */
+/** Returns a function that tells why a host must not sleep, even after it has handed over its VMs and data. */
 export function whyStaysAwake(
   context: Context,
   needs = needsOf(context),
@@ -96,7 +96,10 @@ export function whyStaysAwake(
   }
 }
 
-/** Why this very host has to wake. A VM or a vote may have been on its way when it went to sleep. */
+/**
+ * Returns why a particular sleeping host must be woken. A VM or a vote may have been moving to the host when it went to
+ * sleep.
+ */
 export function whyWanted(context: Context, host: PeerId): string | undefined {
   const { observation } = context
   const { site } = context.agreement

@@ -1,4 +1,4 @@
-/** This site as the planner reads it, without load. */
+/** Builds the planner's snapshot of this site, without load figures. */
 import type { Host } from '../../placement/filters.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { finish } from '../../placement/planner/work.ts'
@@ -7,12 +7,16 @@ import { reachableHosts } from './reachable-hosts.ts'
 import { withSleep } from './sleep-snapshot.ts'
 import type { Context } from './context.ts'
 
-/** A host that takes no VMs is `closed`, or `draining` while a plan empties it. `added`: hosts that the site does not have. */
+/**
+ * Builds the snapshot in slices. A host that takes no VMs is `closed`, or `draining` while a plan empties it.
+ * @param added Hypothetical hosts to add to the site.
+ */
 export function* snapshotting(context: Context, added: readonly Host[] = []): Generator<void, Snapshot> {
   const { state } = context.agreement.site
   const open = Object.values(state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
   const drained = new Set(open.map(({ drains }) => drains))
-  // A host without a sample is not taken for one of an older version: each move asks its destination.
+  // A host without a sample gets no `published`, so that it is not mistaken for a host of an older release. Each move
+  // checks its destination anyway.
   const all = reachableHosts(context).map(({ published, ...host }) =>
     published && (published.abilities ?? context.observation.sample(host.id)) ? { ...host, published } : host,
   )
@@ -24,5 +28,5 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
   })
 }
 
-/** In one go. The first one parses all specs, which holds the event loop of a large site. */
+/** Builds the snapshot without yielding. The first call parses all specs, which blocks the event loop at a large site. */
 export const siteSnapshot = (context: Context): Snapshot => finish(snapshotting(context))

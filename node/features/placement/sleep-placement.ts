@@ -1,4 +1,4 @@
-/** Asks the planner whether a host can be spared, and whether one that sleeps is needed. */
+/** Asks the planner whether a host can be spared, and whether a sleeping host is needed. */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { must } from '../../../protocols/outcome.ts'
@@ -16,11 +16,14 @@ import { runSearch } from './search.ts'
 import { snapshotting } from './site-snapshot.ts'
 import type { Context } from './context.ts'
 
-/** The largest sleep.timeoutSeconds. A wake fails by that of its host. */
+/**
+ * The longest wait for a wake, which is the largest allowed `sleep.timeoutSeconds`. The wake itself fails earlier, at
+ * the timeout of its host.
+ */
 const WAKE_MS = 3_600_000
 const LOOK_MS = 500
 
-/** Why the VMs of a host do not fit on the others that are awake. */
+/** Returns why the VMs of a host would not fit on the other awake hosts, or `undefined` if they would fit. */
 export function* whyNoRoom(context: Context, host: PeerId): Routine<string | undefined> {
   const { unmet } = yield* planHosts(context, ({ id, state }) => {
     if (id === host) return 'draining'
@@ -42,8 +45,8 @@ function* planHosts(context: Context, stateOf: (host: SnapshotHost) => HostState
 }
 
 /**
- * For a VM that none of these hosts takes now: HOST_ASLEEP if one would once it is awake. The command or the plan that gets this answer
- * wakes the host, so a dry run does not.
+ * Returns HOST_ASLEEP if a sleeping host could take a VM that no awake host takes. The command or plan that gets this
+ * failure wakes the host, so a dry run wakes nothing.
  */
 export function sleeperFor(
   ...[context, request, hosts, given]: Parameters<typeof findSleeper>
@@ -70,7 +73,10 @@ export function findSleeper(
   return placed.ok ? placed.host : undefined
 }
 
-/** Wakes the host that `request` needs, and repeats it. A job has no command that would do so. */
+/**
+ * Runs `request`. After HOST_ASLEEP it wakes that host and repeats the request, because inside a job no command line is
+ * there to do so.
+ */
 export function* withWake<T>(context: Context, request: () => Routine<T>): Routine<T> {
   const outcome = yield* attempt(request())
   if (outcome.ok || outcome.failure.code !== 'HOST_ASLEEP') return must(outcome)

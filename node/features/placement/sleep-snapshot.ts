@@ -1,4 +1,4 @@
-/** What the planner has to know of sleep. */
+/** Adds the sleep state of the hosts to the planner's snapshot. */
 import type { Snapshot, SnapshotHost } from '../../placement/planner/snapshot.ts'
 import { awakeMin } from '../../placement/needed-hosts.ts'
 import { refusesVms } from '../../state/mesh.ts'
@@ -18,16 +18,16 @@ export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
     const record = sleep[host.id]
     if (record === undefined || isWitness(hosts[host.id]) || refusesVms(mesh.state, host.id) !== '')
       return host
-    // Were one that is being woken closed, the next plan would wake a second one.
+    // A host that is being woken counts as asleep. If it counted as closed, the next plan would wake a second host.
     if (record.state === 'asleep' || record.state === 'waking') return { ...host, state: 'asleep' }
     return {
       ...host,
       maySleep: record.isTested && isUpgraded && whyStays(host.id) === undefined,
-      // Also since a sleep that was undone, so that it is not tried again at once.
+      // The time also restarts after a sleep that was undone, so that the sleep is not tried again at once.
       awakeMs: Math.max(0, ports.clock.wallMs() - record.sinceMs),
     }
   }
-  // The planner counts a witness as a host.
+  // The planner counts a witness as a host, so the witnesses are added to the minimum of awake hosts.
   const witnesses = snapshot.hosts.filter(({ id, state }) => state === 'awake' && isWitness(hosts[id]))
   return { ...snapshot, hosts: snapshot.hosts.map(completed), awakeMin: awakeMin(needs) + witnesses.length }
 }

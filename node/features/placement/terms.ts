@@ -1,4 +1,7 @@
-/** What the site's policy, its load and the administrator's program add to the placement of one VM: points and vetoes by host. */
+/**
+ * Computes the points and vetoes for each host that the site's policy, its load and the administrator's program add to
+ * the placement of one VM.
+ */
 import type { Words } from '../../../protocols/phrases.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
@@ -19,17 +22,22 @@ import type { Context } from './context.ts'
 export type SiteTerms = {
   readonly scores: Map<string, number>
   readonly vetoes: Map<string, Words>
-  /** What the scores consist of. */
+  /** The components of each host's score. */
   readonly parts: Map<string, { rule: string; points: number }[]>
 }
 
-/** The planner checks the spare room for the best hosts only, and those that the VM may get have to be among them. */
+/**
+ * The bonus that ranks the VM's candidate hosts first, because the planner checks spare capacity only for the best
+ * hosts.
+ */
 const CANDIDATE_POINTS = 1e6
 
 /**
- * By default it uses the load that the leader's last round has read. It does not wait if there is nothing to add.
+ * Returns the points and vetoes for placing a VM. By default it uses the load from the leader's last balancing run. It
+ * returns at once if there is nothing to add.
  *
- * @param isNew A new VM is refused where it would take the room for a failure. A VM that exists is not.
+ * @param isNew Whether the VM is new. Only a new VM is refused where it would use the spare capacity for the failure of
+ * a host.
  */
 export function* termsFor(
   context: Context,
@@ -82,7 +90,10 @@ export function* termsFor(
   return yield* runSearch(judging(snapshot, opinion))
 }
 
-/** For `vm explain`, which any peer of the site answers. One that does not lead has to read the load first. */
+/**
+ * Returns the points and vetoes for `vm explain`, which any peer of the site answers. A peer that is not the leader has
+ * to read the load first.
+ */
 export function* explainedTerms(
   context: Context,
   request: PlaceRequest,

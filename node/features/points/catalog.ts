@@ -1,4 +1,4 @@
-/** Finds the recovery points of a VM. No log has them, so each peer that is connected is asked for those that it holds. */
+/** Finds the recovery points of a VM. No log lists them, so each connected peer is asked for the points that it holds. */
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { POINTS_LISTED_MAX, POINTS_PAGE } from '../../../protocols/limits.ts'
@@ -28,7 +28,7 @@ import { lacksRole } from '../../toolkit/own-rights.ts'
 import type { Context, Handlers } from './context.ts'
 
 export type Found = Summary & {
-  /** This peer first. */
+  /** The peers that hold the point, with this peer first. */
   readonly holders: readonly {
     readonly peer: PeerId
     readonly role: string
@@ -37,15 +37,15 @@ export type Found = Summary & {
 }
 
 export type Catalog = {
-  /** As the operator has typed it, or its name. */
+  /** The VM's name, or the text by which the operator has named the VM. */
   readonly name: string
-  /** The oldest first. */
+  /** The VM's recovery points, the oldest first. */
   readonly points: readonly Found[]
-  /** Names of the peers that did not answer. */
+  /** The names of the peers that did not answer. */
   readonly missing: readonly string[]
 }
 
-/** The holder has the point, and keeps it from this site. */
+/** The failures that mean that a holder has the point, but denies this site access to it. */
 const DENIALS: ReadonlySet<string> = new Set(['GUESTS_CLOSED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
 /** `point.read` answers BUSY after this time, well before the request times out. */
@@ -70,7 +70,10 @@ export const POINT_CATALOG = {
     return viewing(context, catalog)(must(choose(catalog, params)))
   },
 
-  /** The newest point is part of every answer, because the VM's present state descends from it. */
+  /**
+   * Returns one page of the points that this peer holds of a VM. The newest point is included even if only snapshots
+   * are requested, because the VM's current state descends from it.
+   */
   'point.page'({ points: { holdings } }, { params: { after, name, snapshots } }) {
     const vms = holdings.vms().filter((vm) => vm === name || holdings.of(vm).at(-1)?.point.name === name)
     const wanted = vms
@@ -99,17 +102,17 @@ export function* findPoint(context: Context, vm: string, choice: Choice): Routin
 }
 
 /**
- * A VM that no site has any more is found by the name in its points, or by its id.
+ * Returns the recovery points of a VM. A VM that no site has any more is found by its id, or by the name in its points.
  *
- * @param snapshots Only these, and the newest point of each holder.
+ * @param snapshots Whether to list only snapshots, plus the newest point of each holder.
  */
 export function* findPoints(context: Context, typed: string, snapshots: boolean): Routine<OfVm> {
-  // The holders know an id whatever its site says.
+  // An id needs no confirmation from the VM's site, because the holders know their points by that id.
   const vm = VM_ID.test(typed) ? findVm(context, typed) : yield* attempt(requireVm(context, typed))
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') refuse(vm.failure)
   const asked = vm.ok ? vm.value.id : splitName(typed).name
   const { missing, points } = yield* askHolders(context, { name: asked, snapshots })
-  // Holders list nothing to a site without a role.
+  // Holders return an empty list to a site without a role, so the missing role is reported here.
   if (vm.ok && points.length === 0)
     refuseIf(lacksRole(context, 'reading recovery points', 'operator', vm.value.siteId))
   const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
@@ -136,14 +139,20 @@ function* askHolders(context: Context, question: Question): Routine<Omit<Catalog
   return { points: points.toSorted(comparePoints), missing: missing.toSorted() }
 }
 
-/** Each VM once, under the name in its newest point. A VM that exists has been renamed since, and goes by its present name. */
+/**
+ * Returns the VMs to which the points belong, each under the name in its newest point. A VM that still exists must have
+ * been renamed, and is listed under its current name.
+ */
 function ownersOf(context: Context, points: readonly Summary[]): Named[] {
   const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
   const names = new Map(points.map(({ name, vm }) => [vm, name]))
   return [...names].map(([id, name]) => present.get(id) ?? { id, name, site: homeNameOf(context, id) ?? '' })
 }
 
-/** A host does not know from which snapshot a VM descends that has moved to it. The last point of an earlier epoch does. */
+/**
+ * Fills in the missing ancestry of points. A host does not know from which snapshot a VM descends that has moved to it,
+ * so the ancestry is taken from the last point of an earlier epoch.
+ */
 function withLineages(points: readonly Found[]): Found[] {
   const whole: Found[] = []
   let inherited: string[] = []
@@ -155,7 +164,10 @@ function withLineages(points: readonly Found[]): Found[] {
   return whole
 }
 
-/** Undefined if the peer does not answer. One of an earlier version holds none. */
+/**
+ * Returns all matching points that a peer holds, or `undefined` if it does not answer. A peer of an older release holds
+ * no points.
+ */
 function* readPages(context: Context, peer: PeerId, question: Question): Routine<Summary[] | undefined> {
   const points: Summary[] = []
   for (;;) {
@@ -168,7 +180,7 @@ function* readPages(context: Context, peer: PeerId, question: Question): Routine
   }
 }
 
-/** By name or id, by time, or the newest. */
+/** Chooses a point by snapshot name or id, or by time. The default is the newest point. */
 export function choose({ missing, name, points }: Catalog, { atMs, point }: Choice): Outcome<Found> {
   const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
   if (point !== undefined) {
@@ -188,7 +200,10 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
   return failed({ code: 'NO_POINT', vm: name, which: which ?? 'yet', ...silent })
 }
 
-/** The record of a point, from any of its holders. Its disks may name deltas, so whoever needs their data calls `resolvePoint`. */
+/**
+ * Fetches the record of a point from any of its holders. Its disks may be stored as deltas, so a caller that needs
+ * their data must call `resolvePoint`.
+ */
 export function* readPoint(context: Context, { holders, id, name, vm }: Found): Routine<Point> {
   const refusals: Failure[] = []
   const point = yield* firstOf(holders, function* ({ hasChains, peer }) {

@@ -1,6 +1,7 @@
 /**
- * `vm copy` and `vm restore --as`: a new VM from a point. It shares the point's images, and goes to the peer that has them if it fits there.
- * That is the VM's host, or the peer at which the command is typed when the VM is gone or its host is unreachable.
+ * Handles `vm copy` and `vm restore --as`, which create a new VM from a recovery point. The new VM shares the point's
+ * images, and is placed on the peer that has them if it fits there. That peer is the original VM's host, or the peer at
+ * which the command is typed if the VM is gone or its host is unreachable.
  */
 import { POINTS } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -23,7 +24,7 @@ import { captureSoon, describePoint, fetchPoint, notStarted, untilStarted } from
 import { originOf } from './restore.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** How long the point stays from which a VM is cloned. The clone keeps its images by itself from then on. */
+/** The time for which the recovery point of a clone is kept. Afterwards the clone's own reference keeps the images. */
 const SOURCE_KEEP_MS = 3_600_000
 
 export const COPY = {
@@ -45,7 +46,7 @@ export const COPY = {
 type NewVm = Pick<Params<'vm.copy'>, 'as' | 'isolated' | 'start'> & {
   /** The VM goes to this host if it fits there. The default is this peer. */
   readonly host?: string
-  /** Its guest is the same machine as that of the point. */
+  /** Whether the new VM is a twin, which has the same machine identity as the point's VM. */
   readonly isTwin?: boolean
   readonly replaces?: string
 }
@@ -60,7 +61,7 @@ function* startClone(
   return yield* startJob(context, { kind: 'copy', subject }, function* (job) {
     const point = yield* getPoint(job)
     const created = yield* createFrom(context, job, point, clone)
-    // A clone that is off may have yet to download its disks.
+    // The point is released only once the clone has its disks. A stopped clone may not have downloaded them yet.
     const hasDisks =
       context.agreement.site.state.vms[created.id]?.wanted === 'running' ||
       context.vms.hasGrantedDisks(created.id)
@@ -76,7 +77,10 @@ export function whyNotNamed({ agreement }: Context, name: string) {
   return isTaken ? ({ code: 'NAME_TAKEN', what: 'vm', name } as const) : undefined
 }
 
-/** Returns once the new VM runs, or exists if it is not to start. Its host downloads what it lacks of the point. */
+/**
+ * Creates a VM from a point. Returns once the new VM runs, or once it exists if it is not to start. Its host downloads
+ * the missing data of the point.
+ */
 export function* createFrom(
   context: Context,
   job: Job,
@@ -98,7 +102,8 @@ export function* createFrom(
   const { id } = yield* withWake(context, function* () {
     if (isTwin) {
       const twin = yield* attempt(askHere(context, 'vm.create-from', { ...terms, twinOf: point.vm }))
-      // A leader of an older version knows no twins, and gives the VM an id like any other.
+      // A leader of an older release does not know twins, so the request is repeated without `twinOf` and the VM gets
+      // an ordinary id.
       if (twin.ok || twin.failure.code !== 'UNSUPPORTED') return must(twin)
     }
     return yield* askHere(context, 'vm.create-from', terms)
@@ -121,7 +126,7 @@ function untilCreated(context: Context, id: VmId, name: string): Routine<SiteVm>
   })
 }
 
-/** The site's log gives a volume another name if its own is taken. */
+/** Describes the volumes that the site's log has renamed because their names were taken. */
 const renamedVolumes = (asked: VmSpec, created: VmSpec): string[] =>
   asked.disks.flatMap(({ volume }, at) => {
     const given = created.disks[at]?.volume

@@ -1,4 +1,7 @@
-/** `vm export` writes the parts of a recovery point, at the peer where it is typed. `vm import` makes a VM of such parts. */
+/**
+ * Handles `vm export`, which writes the parts of a recovery point on the peer where it is typed, and `vm import`, which
+ * creates a VM from such parts.
+ */
 import { zstdDecompressSync } from 'node:zlib'
 import { POINTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
@@ -24,9 +27,12 @@ import { readBytes, storeBytes } from './host/attachments.ts'
 import { captureSoon, describePoint, pullImages, resolvePoint, usePoint } from './point-jobs.ts'
 import type { Handlers } from './context.ts'
 
-/** As long as the command waits for the export of a disk. */
+/**
+ * The time for which the recovery point of an export is kept. It equals the time that the command waits for the export
+ * of a disk.
+ */
 const POINT_KEEP_MS = 24 * 3_600_000
-/** Until the host of an imported VM has downloaded its UEFI variables, which it does at once. */
+/** The time for which the UEFI variables of an imported VM are kept for its host, which downloads them at once. */
 const VARIABLES_KEEP_MS = 3_600_000
 
 export const VM_EXPORT = {
@@ -58,7 +64,7 @@ export const VM_EXPORT = {
       const point = yield* resolvePoint(context, job, found, true)
       const disk = point.disks[slot] ?? refuse({ code: 'NOT_FOUND', what: 'disk', name: String(slot) })
       usePoint(context, job, point)
-      // Damage in another disk of the point must not keep this one from being written.
+      // Only this disk is fetched, so that damage in another disk of the point does not prevent its export.
       const pull = (): Routine => pullImages(context, job, [disk], otherHolders(context, found))
       const terms = { ...params, image: disk.image, what: `disk ${slot} of ${found.name}`, pull }
       const exported = yield* exportImage(context, job, terms)

@@ -1,6 +1,6 @@
 /**
- * Recovery points: snapshots and replicas, and the restores, clones and exports that use them. Start with catalog.ts, which finds a point,
- * and restore.ts. host/ has what a peer does for its points without being asked.
+ * Provides recovery points: snapshots and replicas, and the restores, clones and exports that use them. Start with
+ * catalog.ts, which finds a point, and restore.ts. host/ has the background work that a peer does for its points.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { POINT_CATALOG } from './catalog.ts'

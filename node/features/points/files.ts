@@ -1,4 +1,7 @@
-/** `vm files`: a holder of the point gives a ticket, and sends the list or the file through the channel that follows (node/drivers/guest-access/). */
+/**
+ * Handles `vm files`. A holder of the recovery point issues a ticket, and sends the listing or the file through the
+ * channel that the client opens with that ticket (node/drivers/guest-access/).
+ */
 import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { type Routine, waitFor } from '../../base/routine.ts'

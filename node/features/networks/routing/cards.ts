@@ -1,4 +1,7 @@
-/** Which of the claims for an address counts: the higher serial, then the VM's higher epoch. */
+/**
+ * Decides which NIC wins when several claim the same address: first by the higher serial number of the address, then by
+ * the VM's higher epoch.
+ */
 import type { Claim, Page } from '../../../../protocols/cards/messages.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -7,19 +10,22 @@ import { gatewayOf } from '../../../../protocols/networks.ts'
 import { entriesOf, laptopsOf } from '../../../state/network-entries.ts'
 import type { MeshNetwork } from '../../../state/networks.ts'
 
-/** `site` is a name. `isLost`: its host has not answered for LOST_MS. */
+/**
+ * A NIC's claim to an address, with the host that announces it. `site` is the site's name. `isLost` is set if the host
+ * has not answered for LOST_MS.
+ */
 export type Card = Claim & { readonly host: PeerId; readonly site: string; readonly isLost?: boolean }
 
 /** The hosts that do not answer. */
 export type Silence = ReadonlyMap<PeerId, 'unreachable' | 'lost'>
 
-/** What the pages say about a network. */
+/** The state of a network according to the announcements of all hosts. */
 export type Known = {
   readonly network: MeshNetwork
   readonly claims: readonly Card[]
-  /** By address, in the same order on every peer. */
+  /** The winning claim for each address, in the same order on every peer. */
   readonly winners: ReadonlyMap<string, Card>
-  /** Those that have a router of it. */
+  /** The hosts that run a router for the network. */
   readonly hosts: ReadonlySet<PeerId>
 }
 
@@ -64,8 +70,8 @@ const compare = (a: Card, b: Card): number =>
   (a.host < b.host ? 1 : -1)
 
 /**
- * The winners as clients should see them. The VMs of an unreachable host are not healthy, unless their services have no other: its peer may
- * be down while its guests run.
+ * Returns the winning NICs as clients should see them. A VM on an unreachable host counts as unhealthy only if one of
+ * its services has a healthy VM elsewhere, because the peer may be down while its guests run.
  */
 export function presentCards(winners: readonly Card[], silence: Silence): Card[] {
   const cards = winners.filter(({ hasLeft }) => hasLeft !== true)

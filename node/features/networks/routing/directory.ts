@@ -1,9 +1,10 @@
 /**
- * Spreads the cards of all hosts (protocols/cards/). Every peer of a mesh with networks takes part, because hosts that share a network are
- * seldom neighbours. It needs no leader, and sends nothing while nothing changes.
+ * Distributes the NICs of all hosts by gossip, in versioned lists called pages (protocols/cards/). Every peer of a mesh
+ * with networks takes part, because hosts that share a network are seldom gossip neighbours. The protocol needs no
+ * leader, and sends nothing while nothing changes.
  *
- * A host takes a newer page of its own from others like any other, and its next announcement replaces that. So neither a restored data
- * folder nor a clock that was set back leaves old cards in force.
+ * A host accepts a newer version of its own page from other peers like any other page, and its next announcement
+ * replaces that version. So neither a restored data folder nor a clock that was set back leaves outdated NICs in force.
  */
 import type { Broadcast, Verdict } from '../../../../protocols/broadcast.ts'
 import {
@@ -27,18 +28,18 @@ import { SingleFlight } from '../../../base/single-flight.ts'
 import { Tasks } from '../../../base/tasks.ts'
 import { checksumsOf, difference, type HeldPage, keyOf, type Pages } from './pages.ts'
 
-/** The largest answer at 0.5 Mbit/s. */
+/** The timeout of a comparison, which allows for the largest answer at 0.5 Mbit/s. */
 const ANSWER_MS = 12_000
-/** Repairs and connections that come together are followed by one comparison. */
+/** The delay before a comparison, so that several repairs or new connections in a row cause only one comparison. */
 const SOON_MS = 200
 
 type Ports = { readonly broadcast: Broadcast; readonly clock: Clock; readonly transport: Transport }
 
 type Dependencies = {
-  /** Together these links reach every peer. */
+  /** Returns the peers with which this peer compares pages. The neighbours of all peers together connect the whole mesh. */
   neighbours(): readonly PeerId[]
   isAdmitted(peer: PeerId): boolean
-  /** A page of another peer has arrived. */
+  /** Called when a new page has arrived from another peer. */
   learned(): void
 }
 
@@ -49,9 +50,9 @@ export class Directory {
   readonly #tasks: Tasks
   readonly #pages: Map<string, HeldPage>
   readonly #asking = new SingleFlight()
-  /** `changes` at the last comparison with each connected peer. */
+  /** The value of `changes` at the last comparison with each connected peer. */
   readonly #compared = new Map<PeerId, number>()
-  /** Connected peers whose checksums differed, and which this peer still has to ask. */
+  /** The connected peers whose checksums differed, and from which this peer still has to fetch pages. */
   readonly #owed = new Set<PeerId>()
   #changes = 0
   #isStarted = false
@@ -69,12 +70,12 @@ export class Directory {
     return this.#pages
   }
 
-  /** Grows whenever `pages` changes. */
+  /** A counter that rises whenever `pages` changes. */
   get changes(): number {
     return this.#changes
   }
 
-  /** Once the mesh has a network. Further calls do nothing. */
+  /** Starts the gossip. Call it once the mesh has a network. Further calls do nothing. */
   start(): void {
     if (this.#isStarted) return
     this.#isStarted = true
@@ -100,7 +101,7 @@ export class Directory {
     ).flat()
   }
 
-  /** Publishes the pages of this host that differ from what others have. */
+  /** Publishes the pages of this host whose content differs from their last known version. */
   announce(all: readonly Claim[]): void {
     const { mesh, peer: host, siteName: site } = this.#identity
     const byPage = Map.groupBy(all, ({ vm }) => hashOf(vm) % CARD_PAGES)
@@ -118,13 +119,19 @@ export class Directory {
     }
   }
 
-  /** Drops the pages of removed peers, and asks again for those of new ones, which were ignored. */
+  /**
+   * Drops the pages of removed peers. It also causes a new comparison, which fetches the pages of new peers that were
+   * ignored before their admission.
+   */
   peersChanged(): void {
     for (const [key, { host }] of this.#pages) if (!this.#deps.isAdmitted(host)) this.#pages.delete(key)
     this.#changes++
   }
 
-  /** Fetches what a connected peer knows better. Unless `isReturn`, that peer then does the same. */
+  /**
+   * Compares checksums with a connected peer, and fetches the pages that differ. Unless `isReturn` is set, that peer
+   * then does the same in the other direction.
+   */
   compare(peer: PeerId, isReturn = false, after = ''): void {
     const { transport } = this.#ports
     if (this.#tasks.isStopped || transport.path(peer) === undefined) return
@@ -141,7 +148,8 @@ export class Directory {
         const [{ next = '', pages }, before] = [answer.value, this.#changes]
         for (const frame of pages) this.#receive(frame)
         if (next > after) this.compare(peer, true, next)
-        // What gossip has not brought here, the neighbours lack as well.
+        // The neighbours are compared next, because they probably also lack the pages that gossip has not delivered to
+        // this peer.
         if (this.#changes !== before) this.#tasks.soon('repaired', SOON_MS, () => this.#compareAll())
       })
     })
@@ -164,7 +172,7 @@ export class Directory {
     return cardsAnswer.encode(answer ?? { pages: [] })
   }
 
-  /** @param author The peer that has signed it, if it came by gossip. */
+  /** @param author The peer that has signed the page, if it came by gossip. */
   #receive(frame: Uint8Array, author?: PeerId): Verdict {
     const read = answerOf(cardsPage, ok(frame))
     if (!read.ok) return read.failure.code === 'UNSUPPORTED' ? 'ignore' : 'reject'
@@ -172,9 +180,10 @@ export class Directory {
     if (author !== undefined && page.host !== author) return 'reject'
     const newer = page.version - (this.#pages.get(keyOf(page))?.version ?? -1)
     if (newer < 0 || !this.#deps.isAdmitted(page.host)) return 'ignore'
-    // A comparison was faster. Other peers still wait for the gossip.
+    // A comparison has already delivered this version. The message is still accepted, so that gossip forwards it to
+    // other peers.
     if (newer === 0) return 'accept'
-    // A view would keep the buffer of many messages alive.
+    // The frame is copied, because a view would keep the buffer of many messages alive.
     this.#keep({ ...page, frame: new Uint8Array(frame) })
     this.#deps.learned()
     return 'accept'

@@ -1,6 +1,7 @@
 /**
- * What a move needs sooner than the next plan (plans.ts): tunnels before the pause, and a route at the moment at which the guest stops or runs.
- * Nothing of this is stored. After a restart the held machine and the promise tell where the packets go.
+ * Makes the network changes that a live move needs before the next router plan (plans.ts) is ready. It opens tunnels
+ * before the pause, and switches the route at the moment at which the guest stops or resumes. None of this is stored.
+ * After a restart, the held machine and the promise tell where the packets go.
  */
 import type { Claim } from '../../../../protocols/cards/messages.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -11,7 +12,7 @@ import type { Vms } from '../../../reconcile/vms.ts'
 import type { Tunnels } from '../tunnels/tunnels.ts'
 import type { Card } from './cards.ts'
 
-/** For the source's announcement, which is mostly here long before. */
+/** The timeout for the source's announcement of the VM's NICs, which usually arrives long before it is needed. */
 const CARD_MS = 10_000
 
 export type MoveTunnels = Pick<Tunnels, 'has' | 'keep' | 'release'>
@@ -22,19 +23,19 @@ type Dependencies = {
   readonly tunnels: MoveTunnels
   readonly vms: Vms
   plans(): readonly RouterPlan[]
-  /** Of the networks that this host uses. */
+  /** Returns the winning NICs of the networks that this host uses. */
   winners(): Card[]
   askForCards(peer: PeerId): void
   changed(): void
 }
 
 export class HandOver {
-  /** The routers may differ from their last plans. */
+  /** Whether `steer` has changed a route, so that the routers may differ from their last plans. */
   hasSteered = false
   readonly #self: PeerId
   readonly #runner: Runner
   readonly #deps: Dependencies
-  /** Whether each guest with a move has stopped, as its driver said last. */
+  /** Whether each moving guest has stopped, according to the last report of its driver. */
   readonly #stopped = new Map<VmId, boolean>()
   #kept = new Set<PeerId>()
 
@@ -45,8 +46,8 @@ export class HandOver {
   }
 
   /**
-   * At the destination, before the guest's memory is sent. `done` once its cards are known, and the tunnel to the source works. Without a
-   * tunnel the move goes on, and loses the packets of its pause.
+   * Prepares the destination's network before the guest's memory is sent. Calls `done` once the VM's NICs are known and
+   * the tunnel to the source works. Without a tunnel the move continues, and packets are lost during its pause.
    */
   ready(vm: VmId, from: PeerId, done: () => void): void {
     const isKnown = (): boolean =>
@@ -58,7 +59,10 @@ export class HandOver {
     })
   }
 
-  /** The guest has stopped for its move; or it runs here, at either end. */
+  /**
+   * Routes a VM's packets to the destination when its guest has stopped for a move, or to the local guest when it runs
+   * on this host. Both ends of a move call it.
+   */
   steer(vm: VmId, hasStopped: boolean): void {
     const to = hasStopped ? this.destinationOf(vm) : undefined
     for (const { cards, id } of this.#deps.plans())
@@ -70,7 +74,10 @@ export class HandOver {
       }
   }
 
-  /** Of a VM of this host. The promise outlasts the mark in the site's log. */
+  /**
+   * Returns the host to which a VM of this host is moving. The promise is checked first, because it outlasts the move's
+   * record in the site's log.
+   */
   destinationOf(vm: VmId): PeerId | undefined {
     const { agreement, vms } = this.#deps
     if (vms.promisedTo(vm) !== undefined) return vms.promiseOf(vm)?.to?.host
@@ -78,7 +85,7 @@ export class HandOver {
     return record?.host === this.#self ? record.move?.host : undefined
   }
 
-  /** The VMs whose packets go to their destinations. */
+  /** Returns the VMs whose guests have stopped for a move, so that their packets go to the destination. */
   stoppedAmong(own: readonly Claim[]): Set<VmId> {
     const { vms } = this.#deps
     const moving = new Set(own.flatMap(({ hasLeft, to, vm }) => (to === undefined || hasLeft ? [] : [vm])))
@@ -89,7 +96,10 @@ export class HandOver {
     return new Set(moving.values().filter((vm) => isOffered(vm) || (this.#stopped.get(vm) ?? vms.isHeld(vm))))
   }
 
-  /** Between the ends of each move, and to its destination from the hosts that talk with its source. */
+  /**
+   * Keeps tunnels open between the two hosts of each move, and to the destination from every host that has a tunnel to
+   * the source.
+   */
   keepTunnels(): void {
     const { tunnels } = this.#deps
     const wanted = new Set(

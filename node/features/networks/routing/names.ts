@@ -1,5 +1,5 @@
 /**
- * The names of one network, as the guests of one site see them.
+ * Builds the DNS names of one network, as the guests of one site see them.
  *
  *   web.hill.internal   the VM of that name at that site; else that site's healthy VMs of the service
  *   web.internal        of a service: its healthy VMs at the own site, or without any those of all sites
@@ -7,14 +7,18 @@
  *   web                 the same, for programs that know no search list
  *   my_db               a service also answers with `_` for `-`, as the names of Compose have it
  *
- * dnsmasq and resolvers reorder answers, so the own site comes first only if the others are left out.
+ * dnsmasq and resolvers reorder answers, so the only way to prefer the local site is to leave out the VMs of other
+ * sites.
  */
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { hashOf } from '../../../../protocols/rendezvous.ts'
 import { spellingsOf } from '../../../vm/service-names.ts'
 import type { Card } from './cards.ts'
 
-/** So many fit into 512 bytes with the longest name; some resolvers do not ask again over TCP. */
+/**
+ * The most addresses in one DNS answer. They fit into 512 bytes even with the longest name, which matters because some
+ * resolvers do not retry over TCP.
+ */
 const ANSWERS_MAX = 20
 
 export function namesOf(all: readonly Card[], ownSite: string): Record<string, string[]> {
@@ -22,7 +26,8 @@ export function namesOf(all: readonly Card[], ownSite: string): Record<string, s
   const names = new Map<string, readonly Card[]>()
   const nearest = (some: readonly Card[]): readonly Card[] =>
     some.some(({ site }) => site === ownSite) ? some.filter(({ site }) => site === ownSite) : some
-  // A host that is down still claims a VM that was deleted and created again. The newer id is the later one.
+  // The VM with the newer id gets the name, because a host that is down may still claim a VM that was deleted and
+  // created again.
   const byAge = cards.toSorted((a, b) => (ulidOfVm(a.vm) < ulidOfVm(b.vm) ? -1 : 1))
   const vms = new Map(byAge.map((card) => [`${card.name}.${card.site}`, card]))
   for (const [name, same] of Map.groupBy(vms.values(), (card) => card.name))
@@ -46,7 +51,7 @@ export function namesOf(all: readonly Card[], ownSite: string): Record<string, s
   )
 }
 
-/** Of too many, each site gets other ones. */
+/** Returns the addresses for a DNS answer. If there are too many, each site gets a different subset. */
 const answersOf = (cards: readonly Card[], site: string): string[] =>
   cards
     .map(({ address }) => address)

@@ -1,4 +1,7 @@
-/** What this host announces: the cards of the VMs that it has grants for, and of those that have just left. */
+/**
+ * Builds the address claims that this host announces: for the NICs of the VMs that it has grants for, and of VMs that
+ * have just left.
+ */
 import type { Claim } from '../../../../protocols/cards/messages.ts'
 import type { HealthMark } from '../../../../protocols/health.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -12,14 +15,17 @@ type OwnVm = {
   readonly grant: Grant
   readonly machine: Machine | undefined
   readonly health: HealthMark | undefined
-  /** The destination of its move. */
+  /** The destination host, if the VM is moving. */
   readonly to: PeerId | undefined
 }
 
-/** The card that has counted for an address so far. */
+/** Returns the NIC whose claim has won an address so far. */
 type WinnerOf = (held: Pick<Claim, 'address' | 'network'>) => Card | undefined
 
-/** The cards are those of the machine that runs. Tags, services and rates are those of the newest spec. */
+/**
+ * Returns the address claims of one VM. The NICs come from the running machine. Tags, services and rate limits come
+ * from the newest spec.
+ */
 export function claimsOf(own: OwnVm, winnerOf: WinnerOf): Claim[] {
   const { grant, machine, to } = own
   const { addresses = [], epoch, name, vm } = grant
@@ -51,8 +57,9 @@ export function claimsOf(own: OwnVm, winnerOf: WinnerOf): Claim[] {
 }
 
 /**
- * A guest keeps its health through a move and a restart of the peer, until its first check. One that boots does not: it was announced as not
- * running before.
+ * Returns whether a guest is announced as healthy. After a move or a restart of the peer, it keeps its previous health
+ * until its first check. A booting guest starts as unhealthy, because its previous announcement said that it was not
+ * running.
  */
 function isHealthy({ grant, health, machine }: OwnVm, before: Card | undefined): boolean {
   const isUnchecked = machine?.state === 'held' || (health?.state === 'starting' && health.why === '')
@@ -60,7 +67,10 @@ function isHealthy({ grant, health, machine }: OwnVm, before: Card | undefined):
   return health === undefined || health.state === 'healthy'
 }
 
-/** What remains of a claim whose grant has ended; nothing unless the VM has gone to another host. */
+/**
+ * Returns the claim that forwards packets to a VM's new host after its grant has ended here. Returns nothing unless the
+ * VM has gone to another host.
+ */
 export function leftBehind(claim: Claim, self: PeerId, winnerOf: WinnerOf): Claim[] {
   const winner = winnerOf(claim)
   if (winner?.vm !== claim.vm) return []

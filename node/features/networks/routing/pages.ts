@@ -1,18 +1,21 @@
-/** The newest pages of all hosts (protocols/cards/), and how two peers find those in which they differ. */
+/**
+ * Defines the set of all hosts' newest pages of NICs (protocols/cards/), and the checksums by which two peers find the
+ * pages in which they differ.
+ */
 import { ANSWER_BYTES, BUCKETS_MAX, type Page } from '../../../../protocols/cards/messages.ts'
 import { hashOf, weightOf } from '../../../../protocols/rendezvous.ts'
 
-/** `frame` is passed on as it came, with the fields of newer versions. */
+/** A decoded page with its original bytes. `frame` is forwarded unchanged, so that fields of newer releases survive. */
 export type HeldPage = Page & { readonly frame: Uint8Array }
-/** By `keyOf`. */
+/** The pages, keyed by `keyOf`. */
 export type Pages = ReadonlyMap<string, HeldPage>
 
-/** One difference costs an answer of about as many pages. */
+/** The average number of pages under one checksum. A single difference costs an answer of about this many pages. */
 const PAGES_OF_BUCKET = 8
 
 export const keyOf = ({ host, number }: Pick<Page, 'host' | 'number'>): string => `${host}/${number}`
 
-/** Part of the wire format. */
+/** Returns a checksum for each bucket of pages. The computation is part of the wire format. */
 export function checksumsOf(
   pages: Pages,
   buckets = Math.min(BUCKETS_MAX, 1 + Math.floor(pages.size / PAGES_OF_BUCKET)),
@@ -25,7 +28,10 @@ export function checksumsOf(
   return [...sums]
 }
 
-/** What to answer to the checksums of another peer; undefined when it has the same pages. */
+/**
+ * Returns the pages of the buckets in which another peer's checksums differ, or `undefined` if that peer has the same
+ * pages.
+ */
 export function difference(
   pages: Pages,
   others: readonly number[],

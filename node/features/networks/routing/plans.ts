@@ -1,5 +1,6 @@
 /**
- * What the router of one network does at one host. Pure. In a live move the VM's packets go:
+ * Computes the plan for the router of one network on one host. The function is pure. In a live move the VM's packets
+ * go:
  *
  *                          at the source        at the destination              elsewhere
  *   its card names `to`    to the guest         from tunnels: to the new card   to the source
@@ -7,8 +8,8 @@
  *   the guest has stopped  to the destination   the same                        the same
  *   the VM is taken        the same             to the guest                    to the destination, once they know
  *
- * Invariant: a host passes a packet on only to one that has, or is ready to get, a higher epoch than its own. So stale routes make detours,
- * and no loops.
+ * Invariant: a host passes a packet on only to a host that has, or is ready to get, a higher epoch than its own. So
+ * stale routes make detours, and no loops.
  */
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import type { LocalCard, RouterPlan } from '../../../drivers/network/router.ts'
@@ -18,12 +19,12 @@ import { namesOf } from './names.ts'
 
 type Viewpoint = {
   readonly self: PeerId
-  /** A name. */
+  /** The name of this host's site. */
   readonly site: string
   readonly silence: Silence
   /** The VMs of this host whose guests have stopped for their live moves. */
   readonly stopped: ReadonlySet<VmId>
-  /** Of all networks of the mesh. */
+  /** The subnets of all networks of the mesh. */
   readonly subnets: readonly string[]
 }
 
@@ -53,7 +54,7 @@ export function planOf(known: Known, view: Viewpoint): RouterPlan {
     cards,
     routes,
     names: namesOf(present, site),
-    // Also of a VM whose new host is not heard of yet.
+    // The tags also cover a VM that has left, and whose new host has not announced it yet.
     tags: tagsOf(network, winners),
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the routers and tunnels of this host in step with the mesh's networks and the cards of all hosts. It does nothing in a mesh without
- * networks.
+ * Keeps the routers and tunnels of this host in step with the mesh's networks and the NICs of all hosts. It does
+ * nothing in a mesh without networks.
  *
  *   grants, guests ── own-claims.ts ──▶ directory.ts ◀──▶ other peers
  *   the mesh's log ──────────────────────────┴── plans.ts ──▶ routers
@@ -35,7 +35,7 @@ import { hasLimitedSites, isOnNetwork } from '../../../state/site-rights.ts'
 import type { HeldPage } from './pages.ts'
 import { StoredCards } from './stored-cards.ts'
 
-/** Ending a namespace takes a fraction of a second. */
+/** The timeout for removing all routers. Deleting one network namespace takes a fraction of a second. */
 const REMOVAL_MS = 10_000
 
 type Ports = {
@@ -50,7 +50,10 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly liveness: Pick<Liveness, 'compared' | 'goneMs' | 'stateOf'>
   readonly health: { markOf(vm: VmId): HealthMark | undefined }
-  /** A removed peer serves only the VMs that it still has. Its copy of the mesh's log may never learn of the removal. */
+  /**
+   * Tells whether this peer was removed, which its copy of the mesh's log may never show. A removed peer serves only
+   * the VMs that it still has.
+   */
   readonly removal: { isOut(): boolean }
   readonly tunnels: MoveTunnels
   readonly vms: Vms
@@ -64,12 +67,12 @@ export class Routing {
   readonly #runner: Runner
   readonly #stored: StoredCards
   readonly #directory: Directory
-  /** For each VM that has left: since when all hosts of its networks could have heard of that. */
+  /** For each VM that has left this host, the time since which all hosts of its networks could have learned of the move. */
   #leftMs = new Map<VmId, number>()
   #cache: { readonly stamp: string; readonly byId: ReadonlyMap<string, Known> } | undefined
   /** The mesh's peers, as the directory last saw them. */
   #peers: unknown
-  /** What the last plans were made of. */
+  /** A key made of the inputs of the last plans, to skip planning while nothing has changed. */
   #planned = ''
   #plans: readonly RouterPlan[] | undefined
 
@@ -95,13 +98,13 @@ export class Routing {
     })
   }
 
-  /** The routers go on. */
+  /** Stops updating the routers. The routers themselves keep running. */
   stop(): void {
     this.#runner.stop()
     this.#directory.stop()
   }
 
-  /** This peer has left its mesh. */
+  /** Removes all routers and their stored state, after this peer has left its mesh. */
   removeRouters(done: () => void): void {
     this.stop()
     if (this.#networks().length === 0 && this.plans().length === 0) return done()
@@ -109,7 +112,7 @@ export class Routing {
     this.#ports.routers.removeAll(orAfter(this.#ports.clock, REMOVAL_MS, done, done))
   }
 
-  /** One for each address that a VM has, on every peer of the mesh. */
+  /** Returns one NIC for each address that a VM has on the network. This works on every peer of the mesh. */
   cardsOf(network: string): Card[] {
     const known = this.#known().get(network)
     return known === undefined ? [] : presentCards([...known.winners.values()], this.#silence([known]))
@@ -119,7 +122,7 @@ export class Routing {
     return this.#plans ?? []
   }
 
-  /** `done` when the routers match what this peer knows now, or with why they do not. */
+  /** Calls `done` when the routers match this peer's current knowledge, or with the reason why they do not. */
   whenApplied(done: Done<void>): void {
     if (this.#runner.isStopped) return done(failed({ code: 'STOPPING', peer: this.#identity.peerName }))
     this.#refresh()
@@ -131,7 +134,10 @@ export class Routing {
     )
   }
 
-  /** A log, a guest or a page has changed. Also called every few seconds, for hosts that fall silent. */
+  /**
+   * Schedules a refresh after a log, a guest or a page has changed. It is also called every few seconds, to notice
+   * hosts that stop answering.
+   */
   update(): void {
     if (this.#plans?.length !== 0 || this.#networks().length > 0)
       this.#runner.soon('refresh', 0, () => this.#refresh())
@@ -162,7 +168,7 @@ export class Routing {
     if (isDeepStrictEqual(plans, this.#plans) && !this.handOver.hasSteered) return
     this.#plans = plans
     this.handOver.hasSteered = false
-    // The routers try again, and report their faults.
+    // The result is ignored, because the routers retry and report their faults themselves.
     this.#ports.routers.apply(plans, () => {})
   }
 
@@ -188,7 +194,10 @@ export class Routing {
     )
   }
 
-  /** A host whose peer is down keeps its routes, and learns nothing. */
+  /**
+   * Returns the claims of departed VMs whose packets this host still forwards. The forwarding time restarts while any
+   * host is unreachable, because a host whose peer is down keeps its old routes.
+   */
   #stillForwarded(left: readonly Claim[]): Claim[] {
     if (this.#deps.removal.isOut()) return []
     const nowMs = this.#ports.clock.nowMs()
@@ -198,7 +207,10 @@ export class Routing {
     return left.filter(({ vm }) => nowMs - (this.#leftMs.get(vm) ?? nowMs) < FORWARD_MS)
   }
 
-  /** The networks for which this host needs a router. A peer that only passes pages on does not read them. */
+  /**
+   * Returns the networks for which this host needs a router. A peer that only forwards pages skips the work of
+   * evaluating them.
+   */
   #used(): Known[] {
     const { peer: self } = this.#identity
     const isNamed =
@@ -222,7 +234,10 @@ export class Routing {
     return this.#cache.byId
   }
 
-  /** No packet goes to a limited site that is not on the network, or comes from one. Its own VMs still reach each other. */
+  /**
+   * Filters the pages so that no packet goes to or comes from a limited site that is not a member of the network. The
+   * VMs of such a site still reach each other.
+   */
   #ofMembers({ id }: MeshNetwork, pages: readonly HeldPage[]): readonly HeldPage[] {
     const [{ state }, { site: own }] = [this.#deps.agreement.mesh, this.#identity]
     if (!hasLimitedSites(state.sites)) return pages
@@ -235,7 +250,7 @@ export class Routing {
       .map((page) => ({ ...page, claims: page.claims.filter(({ to }) => to === undefined || counts(to)) }))
   }
 
-  /** Changes with the pages, and with the mesh's log. */
+  /** Returns a cache key that changes with the pages and with the mesh's log. */
   #stamp(): string {
     return [this.#directory.changes, this.#deps.removal.isOut(), ...Object.values(this.#position())].join()
   }

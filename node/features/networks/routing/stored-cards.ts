@@ -1,6 +1,6 @@
 /**
- * What a host with routers keeps on disk: all pages, and the networks as its plans need them. After a restart it makes the same plans
- * without any other peer, also while its copy of the mesh's log is behind.
+ * Stores on disk what a host's router plans need: all pages of NICs, and the networks. After a restart the host makes
+ * the same plans without any other peer, even while its copy of the mesh's log is behind.
  */
 import { cardsPage } from '../../../../protocols/cards/messages.ts'
 import { answerOf, codec } from '../../../../protocols/codec.ts'
@@ -12,13 +12,16 @@ import type { Tasks } from '../../../base/tasks.ts'
 import { type MeshNetwork, networks } from '../../../state/networks.ts'
 import { keyOf, type Pages } from './pages.ts'
 
-/** A sync at once would fall into the pause of a move. Also the pause after a write that has failed. */
+/**
+ * The delay before a write is synced, because an immediate sync would fall into the pause of a move. It is also the
+ * pause after a failed write.
+ */
 const SYNC_MS = 1_000
 
 const positionShape = record({ generation: integer(0, 2 ** 52), index: integer(0, 2 ** 52) })
 type Position = Of<typeof positionShape>
 const positionRecord = codec('position of networks', positionShape)
-// Bounded by its shape.
+// The codec needs no size limit, because the shape bounds the record.
 const networksRecord = codec('stored networks', networks, Infinity)
 const [POSITION, NETWORKS, PAGES] = [
   key('cards', 'position'),
@@ -29,14 +32,17 @@ const [POSITION, NETWORKS, PAGES] = [
 export class StoredCards {
   readonly #store: Store
   readonly #tasks: Tasks
-  /** By key, without the position. Undefined: its write has failed. */
+  /** The last written value for each key except the position. The value is `undefined` if its write has failed. */
   readonly #written: Map<string, Uint8Array | undefined>
   #atStart: (Position & { readonly networks: MeshNetwork[] }) | undefined
-  /** The end of the last batch. It is written again for the sync, which an empty batch does not get. */
+  /**
+   * The last operation of the last batch. It is written again to cause the sync, because the store does not sync an
+   * empty batch.
+   */
   #last: Op = { kind: 'del', key: POSITION }
   #saveAgain = (): void => {}
 
-  /** A damaged record is left out: other peers have the same. */
+  /** Loads the stored records. A damaged record is ignored, because other peers have the same data. */
   constructor(store: Store, tasks: Tasks) {
     this.#store = store
     this.#tasks = tasks
@@ -60,14 +66,17 @@ export class StoredCards {
     )
   }
 
-  /** The stored networks, until the mesh's log is applied as far as it was when they were stored. */
+  /**
+   * Returns the stored networks while they are newer than the applied part of the mesh's log, and `undefined` from then
+   * on.
+   */
   networksAhead({ generation, index }: Position): MeshNetwork[] | undefined {
     const stored = this.#atStart
     if (stored && (generation - stored.generation || index - stored.index) >= 0) this.#atStart = undefined
     return this.#atStart?.networks
   }
 
-  /** Writes what differs. Without networks it deletes everything. */
+  /** Writes the records that have changed. Without networks it deletes all records. */
   save(position: Position, all: readonly MeshNetwork[], pages: Pages): void {
     this.#saveAgain = () => this.save(position, all, pages)
     const wanted = new Map<string, Uint8Array>()

@@ -1,4 +1,7 @@
-/** The part of a router's plan that comes from the mesh's log: rules, entry hosts, published ports and laptops. */
+/**
+ * Builds the part of a router's plan that comes from the mesh's log: firewall rules, ingress hosts, published ports and
+ * laptops.
+ */
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { entriesOf, laptopsOf } from '../../../state/network-entries.ts'
 import type { MeshNetwork } from '../../../state/networks.ts'
@@ -15,7 +18,7 @@ type Card = {
   readonly healthy: boolean
 }
 
-/** `routes` has the other entry hosts and their laptops. */
+/** Returns the rules and the ingress for this host's router. `routes` covers the other ingress hosts and their laptops. */
 export function waysIn(
   network: MeshNetwork,
   self: PeerId,
@@ -51,7 +54,10 @@ export function waysIn(
   }
 }
 
-/** A VM that is restored from a backup has a new id. If its original is gone, it gets the ports that were published for that. */
+/**
+ * Returns the NICs behind a published port: the healthy VMs of a service, or one VM. A VM that is restored from a
+ * backup has a new id. If the original VM is gone, the restored VM gets its published ports.
+ */
 export function targetsOf<C extends Card>(
   { name, vm }: { readonly name: string; readonly vm?: VmId | undefined },
   cards: readonly C[],
@@ -62,7 +68,7 @@ export function targetsOf<C extends Card>(
   return own.length > 0 ? own : cards.filter((card) => card.name === name && isSameMachine(card.vm, vm))
 }
 
-/** The addresses of each tag that a rule names. */
+/** Returns the addresses of each tag that a firewall rule names. */
 export function tagsOf(
   network: MeshNetwork,
   cards: readonly Pick<Card, 'address' | 'tags'>[],
@@ -78,7 +84,10 @@ export function tagsOf(
   }
 }
 
-/** A restored log can bring back a holder whose address a VM has now. */
+/**
+ * Leaves out the ingress hosts and laptops whose address a VM claims. A restored log can bring back such a former
+ * holder of an address.
+ */
 function unclaimed<T extends Pick<Card, 'address'>>(
   holders: readonly T[],
   cards: readonly Pick<Card, 'address'>[],

@@ -1,11 +1,14 @@
-/** Where a tunnel may lead: the addresses of the other host, and the hosts that could relay. */
+/** Finds the candidate endpoints of a tunnel: the addresses of the other host, and the hosts that could relay. */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import type { MeshState } from '../../../state/mesh.ts'
 
 const HOST = /^\/(?:ip[46]|dns[46]?)\/([^/]+)\//
 const isCircuit = (address: string): boolean => address.includes('/p2p-circuit')
 
-/** As they stand before a port. `connected`: the address of the peers' own connection, which is right also while the log is stale. */
+/**
+ * Returns a peer's IP addresses and host names, formatted for appending `:port`.
+ * @param connected The address of the peers' own connection, which is correct even while the log is stale.
+ */
 export function hostsOf(addresses: readonly string[], connected: string | undefined): string[] {
   const announced = addresses
     .flatMap((address) => (isCircuit(address) ? [] : (HOST.exec(address)?.[1] ?? [])))
@@ -17,7 +20,10 @@ export function hostsOf(addresses: readonly string[], connected: string | undefi
 
 export type Relay = { readonly peer: PeerId; readonly isMetered: boolean }
 
-/** Hosts that others can dial: those of metered sites last, else the nearest first. */
+/**
+ * Returns the hosts that can relay because other hosts can dial them. The nearest come first, and hosts of metered
+ * sites last.
+ */
 export function relaysOf(
   peers: MeshState['peers'],
   isUsable: (peer: PeerId) => boolean,
@@ -32,7 +38,10 @@ export function relaysOf(
     .toSorted((a, b) => Number(a.isMetered) - Number(b.isMetered) || distance(a) - distance(b))
 }
 
-/** The relays that a round tries. One that works is left only if it is metered, and for one that is not. */
+/**
+ * Returns the relays that a negotiation round tries. A working relay is replaced only if it is metered, and only by an
+ * unmetered relay.
+ */
 export function relaysToTry(relays: readonly Relay[], working: PeerId | undefined, turn: number): PeerId[] {
   const isMetered = relays.some((each) => each.peer === working && each.isMetered)
   const others = relays.filter((each) => working === undefined || (isMetered && !each.isMetered))

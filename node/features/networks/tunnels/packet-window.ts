@@ -1,11 +1,17 @@
-/** Bounds the packets in flight on the mesh path, because Raft's messages wait behind them. Beyond it they are dropped, as by a full line. */
+/**
+ * Limits the guest packets in flight on the peers' own connection (the mesh path), because Raft's messages queue behind
+ * them. Packets beyond the limit are dropped, as on a congested link.
+ */
 
-/** 13 Mbit/s at 80 ms, and a second of a line of 1 Mbit/s. */
+/** The most bytes in flight. That allows 13 Mbit/s at a round trip of 80 ms, and takes one second on a link of 1 Mbit/s. */
 const WINDOW_BYTES = 128 * 1024
 const ACK_BYTES = WINDOW_BYTES / 8
-/** Probes and handshakes are no larger, and have some more room. */
+/** The largest size of a probe or handshake. Packets up to this size may exceed the window a little. */
 const SMALL_BYTES = 148
-/** Acknowledgements are lost with their connection, so a full window lets a packet through this often. */
+/**
+ * The interval at which a full window still lets one packet through, because acknowledgements are lost when their
+ * connection closes.
+ */
 const STALLED_MS = 250
 
 export class PacketWindow {
@@ -14,7 +20,7 @@ export class PacketWindow {
   #acknowledged = 0
   #reported = 0
 
-  /** `sent` for the packet's frame; undefined if it is to be dropped. */
+  /** Returns the byte count `sent` for the packet's frame, or `undefined` if the packet must be dropped. */
   admit(bytes: number, nowMs: number): number | undefined {
     const room = WINDOW_BYTES + (bytes <= SMALL_BYTES ? ACK_BYTES : 0)
     if (this.#sent - this.#acknowledged >= room && nowMs - this.#sentMs < STALLED_MS) return undefined
@@ -27,7 +33,10 @@ export class PacketWindow {
     if (sent <= this.#sent) this.#acknowledged = sent
   }
 
-  /** Whether to acknowledge a packet. The count of a peer that has restarted goes back. */
+  /**
+   * Returns whether to acknowledge a packet. A lower count than before is always acknowledged, because it means that
+   * the sender has restarted.
+   */
   receive(sent: number): boolean {
     if (sent >= this.#reported && sent - this.#reported < ACK_BYTES) return false
     this.#reported = sent

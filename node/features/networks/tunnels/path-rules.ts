@@ -1,12 +1,12 @@
 /**
- * Which path one tunnel takes, and when it looks for a better one or closes.
+ * Decides which path one tunnel takes, and when it looks for a better one or closes.
  *
  *   no path ──an echo──▶ mesh ──an echo on a better path──▶ relayed ──▶ direct
  *      ▲                   └──────── PROBES_MAX probes without an echo ───┴──▶ down ──an echo──▶ that path
  *      └───────────────────────── a round of offer and answer ──────────────────┘
  *
- * Invariant: guests get only a path that has echoed, and a round leaves a working path alone. A path that is down stays set up until
- * the other peer answers, so the tunnel can recover even while the other host's peer is stopped.
+ * Invariant: guests get only a path that has echoed, and a round leaves a working path alone. A path that is down stays
+ * set up until the other peer answers, so the tunnel can recover even while the other host's peer is stopped.
  */
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -15,23 +15,32 @@ import { PATHS, type Terms, type TunnelPath } from '../../../../protocols/tunnel
 import type { GuestBytes, TunnelPlan } from '../../../drivers/network/tunnel-devices.ts'
 
 export const PROBE_MS = 500
-/** At 10 % loss each way, six in a row fail once in 20,000 times. */
+/**
+ * The number of unanswered probes after which a path is down. At 10 % loss each way, six probes in a row fail once in
+ * 20,000 times.
+ */
 const PROBES_MAX = 6
-/** Between probes while nothing suggests a fault. */
+/** The interval between probes while nothing suggests a fault. */
 const WATCH_MS = 25_000
-/** Probes of each better path after a round. */
+/** The number of probes that each better path gets after a negotiation round. */
 const TRIALS = 3
-/** A round costs a connection between the peers, so rounds get rare while some path works. */
+/**
+ * The backoff between negotiation rounds. A round needs a connection between the peers, so rounds become rare while
+ * some path works.
+ */
 const ROUND_MS = { first: 1_000, downMax: 8_000, upMax: 300_000 }
-/** A tunnel that is down is repaired for this long after its last packet. */
+/** The time after a tunnel's last packet during which this host tries to repair the tunnel if it is down. */
 const REPAIR_MS = 30_000
-/** The other host may send through the relay a little longer than this one. */
+/**
+ * The time for which the relay is kept after the switch to a direct path, because the other host may send through the
+ * relay a little longer.
+ */
 const RELAY_KEPT_MS = 10_000
-/** To keep a tunnel for this long costs about the bytes of opening it again. */
+/** The idle time after which a tunnel is closed. Keeping it for this long costs about as many bytes as opening it again. */
 export const IDLE_MS = 300_000
 
 export type Tunnel = TunnelPlan & {
-  /** This host has, or expects, packets of guests for it. */
+  /** Whether this host has or expects guest packets for the tunnel. */
   isWanted: boolean
   isUp: boolean
   upMs: number
@@ -42,9 +51,9 @@ export type Tunnel = TunnelPlan & {
   trials: number
   round: number
   roundMs: number
-  /** Of the last round. */
+  /** The failure of the last negotiation round. */
   failure?: Failure | undefined
-  /** How many relays were tried. */
+  /** The number of relays that have been tried, by which the next round rotates the list of relays. */
   relayTurn: number
   usedMs: number
   closeMs: number
@@ -79,7 +88,10 @@ const rank = (path: TunnelPath | undefined): number =>
 export const isBetter = (one: TunnelPath | undefined, other: TunnelPath | undefined): boolean =>
   rank(one) < rank(other)
 
-/** What is due. `isHeld`: by a move, or by a tunnel for which the other host relays. */
+/**
+ * Returns the effects that are due for a tunnel.
+ * @param isHeld Whether a move needs the tunnel, or the other host is the relay of another tunnel.
+ */
 export function due(tunnel: Tunnel, nowMs: number, isHeld: boolean): Effect[] {
   if (isHeld) tunnel.usedMs = nowMs
   const idleMs = nowMs - tunnel.usedMs
@@ -109,7 +121,7 @@ function probes(tunnel: Tunnel, nowMs: number, isNeeded: boolean): Effect[] {
   return paths.map((path) => ({ kind: 'probe', path }))
 }
 
-/** Whether that path is set up, and better than the one that works. */
+/** Returns whether a path is set up, and better than the path that currently works. */
 export const improves = (tunnel: Tunnel, path: TunnelPath): boolean =>
   tunnel.key !== undefined &&
   { direct: true, relayed: tunnel.carries && tunnel.relay !== undefined, mesh: tunnel.carries }[path] &&
@@ -118,10 +130,10 @@ export const improves = (tunnel: Tunnel, path: TunnelPath): boolean =>
 export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: number): Effect[] {
   if (improves(tunnel, path)) {
     Object.assign(tunnel, { path, isUp: true, upMs: nowMs, echoedMs: nowMs, unanswered: 0 })
-    // The network has changed, so a still better path may work too.
+    // The backoff is reset, because the network has changed and an even better path may work too.
     if (tunnel.roundMs > nowMs + 2 * ROUND_MS.downMax)
       Object.assign(tunnel, { round: 1, roundMs: nowMs + ROUND_MS.first })
-    // This probe has waited for the handshake; the next one measures the round trip.
+    // The path is probed again to measure its round trip, because the first probe has waited for the handshake.
     return [{ kind: 'apply' }, { kind: 'probe', path }]
   }
   if (path !== tunnel.path) return []
@@ -130,7 +142,10 @@ export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: n
   return []
 }
 
-/** Asks for a sign of life now: a probe, or a round if the last one has failed. @returns Whether a path has echoed since. */
+/**
+ * Makes a probe due at once, and also a negotiation round if the last round has failed.
+ * @returns A function that tells whether a path has echoed since this call.
+ */
 export function recheck(tunnel: Tunnel, nowMs: number): () => boolean {
   if (tunnel.unanswered === 0) tunnel.probeMs = nowMs
   if (tunnel.failure !== undefined || (tunnel.round > 1 && !tunnel.isUp))
@@ -138,7 +153,10 @@ export function recheck(tunnel: Tunnel, nowMs: number): () => boolean {
   return () => tunnel.isUp && tunnel.echoedMs >= nowMs
 }
 
-/** Packets that get no answer are the first sign of a dead path. */
+/**
+ * Records the guests' byte counters. Sending without receiving is the first sign of a dead path, so it triggers a
+ * probe.
+ */
 export function counted(tunnel: Tunnel, guests: GuestBytes, nowMs: number): void {
   const hasSent = guests.sentBytes !== tunnel.guests.sentBytes
   const hasReceived = guests.receivedBytes !== tunnel.guests.receivedBytes
@@ -148,8 +166,9 @@ export function counted(tunnel: Tunnel, guests: GuestBytes, nowMs: number): void
 }
 
 /**
- * Sets up a round with the other host's terms. `hosts`: its addresses, the likeliest first. WireGuard tries one at a time, and two NATs
- * open only if both hosts use what the relay has seen: they do so in odd rounds.
+ * Configures a tunnel with the other host's parameters from a negotiation round. `hosts` lists that host's addresses,
+ * the likeliest first. WireGuard tries one endpoint at a time. Hole punching through two NATs works only if both hosts
+ * use the address that the relay has seen, so both do that in odd rounds.
  */
 export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): void {
   const kept = terms.key === tunnel.key ? terms.path : undefined
@@ -166,7 +185,10 @@ export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): v
   tunnel.endpoint = tunnel.round % 2 === 1 ? (terms.seen ?? own) : (own ?? terms.seen)
 }
 
-/** The host that has answered waits longer, so that the same host leads all rounds. */
+/**
+ * Ends a negotiation round and schedules the next. The host that has answered waits longer, so that the same host
+ * starts all rounds.
+ */
 export function endRound(
   tunnel: Tunnel,
   nowMs: number,

@@ -1,6 +1,7 @@
 /**
- * One round of offer and answer, at both ends (protocols/tunnel/messages.ts). The first has no relay, so that the first packet does not
- * wait for one. A tunnel has one round at a time: two WireGuard handshakes that cross both fail.
+ * Negotiates a tunnel in one round of offer and answer, at both ends (protocols/tunnel/messages.ts). The first round
+ * uses no relay, so that the first packet does not wait for one. A tunnel has one round at a time, because two
+ * WireGuard handshakes that cross both fail.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { answerOf, type Codec } from '../../../../protocols/codec.ts'
@@ -27,10 +28,10 @@ import { hostsOf, relaysOf, relaysToTry } from './candidates.ts'
 import type { PacketWindow } from './packet-window.ts'
 import { agree, endRound, isBetter, PROBE_MS, recheck, type Tunnel, workingPath } from './path-rules.ts'
 
-/** For a tunnel to a relay, which may have to make its devices first. */
+/** The timeout for opening a tunnel to a relay, which may have to create its devices first. */
 const RELAY_MS = 5_000
 const ASK_MS = 2 * RELAY_MS
-/** Hosts that one round asks to relay. Those without the programs refuse at once. */
+/** The most hosts that one round asks to relay. Hosts that lack the required programs refuse at once. */
 const RELAYS_MAX = 16
 
 type Round = { isOffered?: boolean; relay?: PeerId }
@@ -51,7 +52,7 @@ export type RoundHost = {
   isRelay(peer: PeerId): boolean
   apply(): Routine<OwnEnd | undefined>
   probe(peer: PeerId, path: TunnelPath): void
-  /** Does what is due. */
+  /** Performs the effects that are due for a tunnel. */
   step(tunnel: OpenTunnel): void
 }
 
@@ -68,7 +69,10 @@ export function* offer(host: RoundHost, tunnel: OpenTunnel): Routine {
   if (outcome.ok) host.transport.send(peer, PACKETS, tunnelFrame.encode({ kind: 'knock' }))
 }
 
-/** Ends early when the tunnel is removed, or an offer of the other host replaces the round. */
+/**
+ * Sends an offer, and configures the tunnel with the answer. It ends early if the tunnel is removed, or if an offer
+ * from the other host replaces the round.
+ */
 function* negotiate(host: RoundHost, tunnel: OpenTunnel, round: Round): Routine {
   const { peer } = tunnel
   const own = (yield* host.apply()) ?? refuse(busy(peer))
@@ -90,7 +94,7 @@ export function* answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer): Ro
   const { peer } = tunnel
   const { self } = host.transport
   const { key, port, seen, carries } = offered
-  // Of two offers that cross, that of the lower id goes on.
+  // If both hosts send an offer at the same time, the offer of the host with the lower id wins.
   if ((tunnel.current?.isOffered === true && self < peer) || isTaken(host, peer, key)) refuse(busy(self))
   const round: Round = (tunnel.current = {})
   const relays = Object.keys(host.peers()).filter((id) => id === offered.relay && id !== self && id !== peer)
@@ -122,7 +126,10 @@ function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms): Routine<OwnE
   return yield* host.apply()
 }
 
-/** An offer may have been delayed while the link was down, and the existing path may work again by now. */
+/**
+ * Returns the path that a round leaves untouched. A local path that is better than the offered path is probed first,
+ * because the offer may have been delayed while the link was down, and the local path may work again.
+ */
 function* pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer): Routine<TunnelPath | undefined> {
   if (offered.key !== tunnel.key) return undefined
   if (tunnel.path === undefined || !isBetter(tunnel.path, offered.path)) return offered.path
@@ -143,7 +150,10 @@ function relaysFor(host: RoundHost, tunnel: OpenTunnel): PeerId[] {
   return relaysToTry(relays, working, tunnel.relayTurn).slice(0, RELAYS_MAX)
 }
 
-/** Goes on after a refusal, but not after silence: where UDP is blocked, every relay would make its devices in vain. */
+/**
+ * Finds a relay to which this host has a direct tunnel. It tries the next relay after a refusal, but not after a
+ * timeout: if UDP is blocked, every relay would create its devices in vain.
+ */
 function* findRelay(
   host: RoundHost,
   tunnel: OpenTunnel,
@@ -168,7 +178,10 @@ function* findRelay(
   return {}
 }
 
-/** WireGuard knows hosts by their keys, so a peer that named another's key would take over that tunnel. */
+/**
+ * Returns whether another peer's tunnel already uses this key. WireGuard identifies hosts by their keys, so a peer that
+ * claimed another peer's key would take over that tunnel.
+ */
 const isTaken = (host: RoundHost, peer: PeerId, key: string): boolean =>
   host.tunnels.values().some((each) => each.key === key && each.peer !== peer)
 

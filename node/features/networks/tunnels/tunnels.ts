@@ -1,5 +1,6 @@
 /**
- * This host's tunnels: opens them for a packet, a move or a relayed tunnel, and performs what path-rules.ts decides.
+ * Manages this host's tunnels: opens them for a packet, a move or a relayed tunnel, and performs what path-rules.ts
+ * decides.
  *
  * Invariant: without a tunnel no timer runs, and nothing is sent.
  */
@@ -47,28 +48,34 @@ import {
 import { answer, ask, offer, type OpenTunnel, type RoundHost } from './rounds.ts'
 
 const TICK_MS = PROBE_MS / 2
-/** Each reading runs a program. Those of guests also show a dead path. */
+/**
+ * The intervals at which byte counters are read, each time by running a program. The guests' counters are read more
+ * often, because they also reveal a dead path.
+ */
 const READ_MS = { guests: 2_000, wires: 10_000 }
 const OPEN_MS = 10_000
-/** A knock may overtake the handshake that was sent before it. */
+/**
+ * The delay before a `knock` frame triggers a probe of the direct path, because the frame may overtake the handshake
+ * that was sent before it.
+ */
 const KNOCK_MS = 50
-/** The sizes that `probe` tries, and for how long. */
+/** The packet sizes that `probe` tries for up to SIZES_MS to find the MTU. */
 const SIZES = [NETWORK_MTU, 1_280, 1_200, 1_100, 1_000, 576, 68]
 const SIZES_MS = 2_000
 
 type Ports = { readonly clock: Clock; readonly transport: Transport; readonly tunnels: TunnelDevices }
 type Mesh = {
   state(): MeshState
-  /** Also those that a log which is still being read lacks. */
+  /** Returns all known peers, including peers that are missing from a log that is still being read. */
   known(): readonly PeerId[]
-  /** False once that peer, or this one, is removed. */
+  /** Returns whether a tunnel to the peer is allowed. It is not once either peer is removed. */
   admits(peer: PeerId): boolean
   reaches(peer: PeerId): boolean
-  /** Bytes of UDP that were exchanged with a host. */
+  /** Counts the UDP bytes that were exchanged with a host. */
   count(peer: PeerId, bytes: number): void
 }
 
-/** `mtu`: the largest packet of a guest that passed. */
+/** The measured state of a tunnel. `mtu` is the size of the largest guest packet that passed. */
 export type TunnelReport = { path: TunnelPath | 'down'; via?: PeerId; rttMs?: number; mtu?: number }
 
 export class Tunnels {
@@ -77,7 +84,7 @@ export class Tunnels {
   readonly #runner: Runner
   readonly #host: RoundHost
   readonly #tunnels = new Map<PeerId, OpenTunnel>()
-  /** By reason. */
+  /** The peers whose tunnels are held open, keyed by the reason that was given to `keep`. */
   readonly #kept = new Map<string, Set<PeerId>>()
   readonly #measurements = new Set<{ readonly peer: PeerId; mtu: number }>()
   #isReading = false
@@ -129,13 +136,13 @@ export class Tunnels {
     })
   }
 
-  /** The tunnels stay, unless this peer has left its mesh. */
+  /** Stops managing the tunnels. They keep working, unless this peer has left its mesh. */
   stop(): void {
     for (const tunnel of this.#tunnels.values()) if (!this.#mesh.admits(tunnel.peer)) this.#remove(tunnel)
     this.#runner.stop()
   }
 
-  /** Opens the tunnel and keeps it until `release`, also after a failure. `done` once it carries packets. */
+  /** Opens a tunnel and keeps it until `release`, even after a failure. Calls `done` once the tunnel carries packets. */
   keep(peer: PeerId, reason: string, done: Done<void>): void {
     this.#kept.set(reason, (this.#kept.get(reason) ?? new Set<PeerId>()).add(peer))
     this.#runner.run(this.#bringUp(peer), done)
@@ -145,12 +152,12 @@ export class Tunnels {
     this.#kept.delete(reason)
   }
 
-  /** Whether there is a tunnel for guests. */
+  /** Returns whether this host has a tunnel for guest packets to the peer. */
   has(peer: PeerId): boolean {
     return this.#tunnels.get(peer)?.carries === true
   }
 
-  /** Without relays that were tried in vain. */
+  /** Returns the tunnels, except for tunnels to relays that were tried without success. */
   list(): readonly Readonly<OpenTunnel>[] {
     return [...this.#tunnels.values()].filter(({ carries, isUp, isWanted }) => carries || isUp || isWanted)
   }
@@ -171,7 +178,7 @@ export class Tunnels {
     return found.mtu === 0 ? { path: 'down' } : { ...reportOf(tunnel), mtu: found.mtu }
   }
 
-  /** Waits for a fresh echo: the other host may have booted since the last one. */
+  /** Opens a tunnel and waits for a fresh echo, because the other host may have rebooted since the last echo. */
   *#bringUp(peer: PeerId): Routine {
     const tunnel = this.#want(peer)
     const hasEchoed = tunnel && recheck(tunnel, this.#ports.clock.nowMs())
@@ -200,7 +207,10 @@ export class Tunnels {
     return tunnel
   }
 
-  /** A move or the other peer may have asked for the tunnel while the devices were read. */
+  /**
+   * Adopts a tunnel that was found in the host's devices at startup. A newer negotiation wins, because a move or the
+   * other peer may have opened the tunnel while the devices were read.
+   */
   #adopt(plan: TunnelPlan): void {
     const tunnel = this.#open(plan.peer)
     if (tunnel.key === undefined) Object.assign(tunnel, plan, { isUp: plan.path !== undefined })
@@ -267,13 +277,16 @@ export class Tunnels {
   #echoed(peer: PeerId, { path, sentMs, bytes }: Probe): void {
     const [tunnel, nowMs] = [this.#tunnels.get(peer), this.#ports.clock.nowMs()]
     const rttMs = nowMs - sentMs
-    // The time comes back from the other host.
+    // The send time is echoed by the other host, so an implausible value is ignored.
     if (tunnel === undefined || !(rttMs >= 0 && rttMs < OPEN_MS)) return
     for (const each of this.#measurements) if (each.peer === peer) each.mtu = Math.max(each.mtu, bytes)
     this.#perform(tunnel, echoed(tunnel, path, rttMs, nowMs))
   }
 
-  /** A working tunnel to a peer that does not answer stays, because only that peer could open it again. */
+  /**
+   * Asks the other peer to close an idle tunnel. A working tunnel stays if that peer does not answer, because it could
+   * not be opened again without that peer.
+   */
   #close(tunnel: OpenTunnel): void {
     if (tunnel.key === undefined) return this.#remove(tunnel)
     const hasLeft = !this.#ports.tunnels.hasRouters()
@@ -362,7 +375,8 @@ export class Tunnels {
 
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
-      // Devices may go on forwarding in a namespace that can no longer be entered.
+      // After a failed read the plans are applied again, because the devices may still be forwarding in a namespace
+      // that cannot be entered any more.
       if (!read.ok && !this.#runner.isStopped) this.#apply()
       for (const [peer, { bytes }] of read.ok ? read.value : []) {
         this.#mesh.count(peer, bytes)

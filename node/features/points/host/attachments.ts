@@ -12,7 +12,10 @@ import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
 
-/** Ends when the image is synced. Undefined for no bytes. Neither text nor compressed bytes have a chunk of zeros. */
+/**
+ * Stores bytes as an image, and returns once the image is synced. Returns `undefined` for empty input. Chunks of zeros
+ * need no special case, because neither text nor compressed data contains one.
+ */
 export function* storeBytes(
   { chunks, manifests }: Stores,
   bytes: Uint8Array | undefined,
@@ -26,7 +29,7 @@ export function* storeBytes(
   const stored = { image: manifest.image, bytes: bytes.length }
   const hold = chunks.hold()
   try {
-    // These files seldom change, so most points find them here.
+    // These files seldom change, so for most points the image is already stored.
     const known = yield* attempt(readManifest(manifests, manifest.image))
     const held = known.ok ? yield* attempt(waitFor<boolean[]>((done) => chunks.has(ids, done))) : known
     if (held.ok && held.value.every(Boolean)) return stored
@@ -56,7 +59,7 @@ export function* readBytes(
   return Buffer.concat(parts)
 }
 
-/** Stores the user data of a point, if it has any, as that of a VM. */
+/** Stores a point's user data, if it has any, as the user data of a VM. */
 export function* restoreUserData(
   ports: Stores & { readonly userData: Pick<UserDataFiles, 'put'> },
   vm: VmId,

@@ -1,10 +1,12 @@
 /**
- * Makes recovery points: of a VM of this host, of disks that were set aside, and of the state to which a VM goes back. It reads
- * disks through the same capture as moves do, so each continues from the changes that the other has stored.
+ * Makes recovery points: of a VM of this host, of disks that were set aside, and of the state to which a VM is
+ * restored. It reads disks through the same capture as moves do, so a point and a move each continue from the changes
+ * that the other has stored.
  *
  *   capture the disks ─▶ store variables and user data ─▶ check that all images are still here ─▶ sync the record
  *
- * Invariant: a point that is answered is whole. A crash before that leaves only images without a reference.
+ * Invariant: a point that is returned to the caller is complete. A crash before that leaves only images without a
+ * reference.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
@@ -44,20 +46,20 @@ export type CapturerPorts = Stores & {
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
-  /** Undefined for a VM of no fleet. */
+  /** Returns the fleet revision of a VM's disks, or `undefined` for a VM that is in no fleet. */
   revisionOf(vm: VmId): DiskRevision | undefined
-  /** The VM's user data with secrets that the holders of its replicas can open. */
+  /** Provides the VM's user data with its secrets sealed so that the holders of its replicas can open them. */
   forReplicas(vm: VmId, userData: string, done: Done<string>): void
   readonly isDamaged: (image: ImageId) => boolean
-  /** Whether all peers that may get or read a point of this peer know deltas. */
+  /** Returns whether all peers that may receive or read a point of this peer support deltas. */
   readonly mayUseDeltas: () => boolean
   readonly use: (...images: string[]) => Use
   readonly discard: (images: readonly string[]) => void
-  /** Frees room in the store if necessary, or fails with QUOTA. */
+  /** Reserves space in the store, and frees space first if necessary. Fails with QUOTA if that is not enough. */
   reserve(what: string, bytes: number, done: Done<Reservation>): void
 }
 
-/** `keepMs` absent: until an operator deletes it. */
+/** A request for a recovery point. Without `keepMs`, the point is kept until an operator deletes it. */
 export type Order = Pick<Point, 'snapshot' | 'description'> & {
   readonly cause: Cause
   readonly keepMs?: number
@@ -73,9 +75,12 @@ type Terms = Omit<Holding, 'point' | 'storedMs'>
 /** The UEFI variables of a guest, if it has any. */
 type Variables = Uint8Array | undefined
 
-/** What a point is expected to take. The store leaves a share of the disk to guests (node/features/images/store/quota.ts). */
+/**
+ * The space that is reserved for a new point. The store leaves a share of the disk to guests
+ * (node/features/images/store/quota.ts).
+ */
 const POINT_BYTES = 1024 ** 2
-/** Of the point that marks a restore in the history of a VM. */
+/** The lifetime of the point that records a restore in a VM's history. */
 const RESTORE_KEEP_MS = 86_400_000
 
 export class Capturer {
@@ -92,7 +97,7 @@ export class Capturer {
     return this.#inProgress.has(vm)
   }
 
-  /** Fails with BUSY while the VM is started, stopped, captured or handed over. */
+  /** Makes a recovery point of a VM. Fails with BUSY while the VM is being started, stopped, captured or handed over. */
   *capture(vm: VmId, { keepMs, moment, ...order }: Order): Routine<Point> {
     const { clock, dice, drivers, vms } = this.#ports
     const grant = vms.grantOf(vm) ?? refuse({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' })
@@ -108,10 +113,11 @@ export class Capturer {
     try {
       const isLeaving = order.cause === 'backup' || order.cause === 'export'
       if (!isLeaving) room = yield* this.#reserveRoom(name)
-      // Before the capture: all that the guest has written by this time is in the point.
+      // The time is read before the capture, so that the point contains everything that the guest has written by that
+      // time.
       const atMs = Math.round(clock.wallMs())
       const { renewal, spec: granted } = vms.grantOf(vm) ?? grant
-      // The spec of an update is ahead of the disks until they are renewed.
+      // During a fleet update, the point gets the old spec until the disks have been replaced.
       const spec = renewal && renewal.id !== drivers.disks.renewalOf(vm) ? renewal.was : granted
       const revision = this.#ports.revisionOf(vm)
       const started = vms.startedSpec(vm)
@@ -127,7 +133,7 @@ export class Capturer {
       const { disks, guest } = yield* waitFor<{ disks: CapturedDisk[]; guest: Draft['guest'] }>((done) =>
         vms.capture(vm, done, { ...terms, taken: note }),
       )
-      // The previous point may have been resolved meanwhile.
+      // The previous point is looked up again, because it may have been resolved meanwhile.
       const deltas = after && chainsAndStep(disks, this.#holdings.find(after)?.point ?? after)
       using _deltas = this.#ports.use(...imagesOf(contentOf([], deltas)))
       const captured = { id, vm, name, epoch, atMs, guest, spec, disks, ...deltas }
@@ -141,7 +147,10 @@ export class Capturer {
     }
   }
 
-  /** Makes a snapshot of disks that reconciliation has captured while the guest is off. @returns Its name. */
+  /**
+   * Makes a snapshot of disks that the reconciler has captured while the guest was off, and returns the snapshot's
+   * name.
+   */
   *keep(
     { epoch, name, spec, vm }: Grant,
     disks: DiskState,
@@ -160,7 +169,10 @@ export class Capturer {
     return snapshot
   }
 
-  /** Disks that a restore has replaced become a snapshot, all others a point of role `kept`. */
+  /**
+   * Makes a recovery point of a kept copy. Disks that a restore has replaced become a snapshot, and all other disks
+   * become a point with the role `kept`.
+   */
   *captureKept(copy: KeptCopy, record: NonNullable<KeptCopy['point']> & { id: string }): Routine<Point> {
     const { name, vm } = copy
     const room = yield* this.#reserveRoom(record.name)
@@ -181,14 +193,15 @@ export class Capturer {
   }
 
   /**
-   * Before disks are made from an origin: stores the user data, and records the state as the VM's newest point, so that later points
-   * descend from it. May be repeated.
+   * Prepares a VM whose disks are about to be made from a recovery point (its origin). It stores the user data, and
+   * records that state as the VM's newest point, so that later points descend from it. The call is idempotent.
    */
   *prepare(grant: Grant, origin: Origin): Routine<Variables> {
     const { clock } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
     const { id } = origin
-    // Not empty: the state does not descend from the epoch before it.
+    // The lineage must not be empty, because an empty lineage would be inherited from the previous epoch, from which
+    // this state does not descend.
     const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
     const atMs = Math.round(clock.wallMs())
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
@@ -203,7 +216,10 @@ export class Capturer {
     return yield* readBytes(this.#ports, origin.variables)
   }
 
-  /** The scheduled point on which the next one may store deltas. There is none after damage, which only a capture with ids mends or records. */
+  /**
+   * Returns the scheduled point on top of which the next point may store deltas. It returns none after damage, because
+   * only a capture that computes chunk ids repairs or records the damage.
+   */
   #previousOfSeries({ epoch, vm }: Grant): Point | undefined {
     const { drivers, isDamaged } = this.#ports
     const { point } =
@@ -259,7 +275,10 @@ export class Capturer {
   }
 }
 
-/** Memory fits the machine that runs, which lacks the changes that wait for its next start. */
+/**
+ * Returns the fields of a point that describe the guest's state. Saved memory fits only the running machine, so the
+ * spec then leaves out changes that are pending until the next start.
+ */
 function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = spec): Partial<Draft> {
   if (memory === undefined) return isFrozen ? { guest: 'frozen' } : {}
   return {
@@ -281,7 +300,7 @@ function chainsAndStep(disks: readonly CapturedDisk[], before: Point): Pick<Poin
 
 const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))
 
-/** A change of disks that waits for the next start is no part of a point. */
+/** Returns the spec to store in a point. It leaves out changes of disks that are pending until the next start. */
 function specFor(draft: Draft): string {
   const spec = specOf(draft)
   const own = draft.cause === 'restore' ? spec : describing(sized(draft.disks), spec)

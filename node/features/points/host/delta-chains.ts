@@ -1,8 +1,9 @@
 /**
- * The chains of deltas in scheduled points, and when a holder resolves them into images (docs/internals/decisions/0030-deltas.md). Pure.
+ * Manages the chains of deltas in scheduled points, and decides when a holder resolves them into images
+ * (docs/internals/decisions/0030-deltas.md). The functions are pure.
  *
- * Each holder has chains of its own: the host of a VM begins a new chain at each merge, and the holder of a replica whenever it has
- * resolved a point. Only the steps from one point to the next pass between them.
+ * Each holder has chains of its own: the host of a VM begins a new chain at each merge, and the holder of a replica
+ * whenever it has resolved a point. The holders exchange only steps, which are the deltas from one point to the next.
  */
 import type { DiskImage, DiskState } from '../../../../protocols/disk-state.ts'
 import { CHUNK_BYTES, DELTA_BYTES_MAX, DELTAS_MAX } from '../../../../protocols/limits.ts'
@@ -15,18 +16,33 @@ import type { Holding } from './held-points.ts'
 
 type Disks = Pick<Point, 'chains' | 'disks'>
 
-/** A point is resolved at half of the bounds, so that later points can go on from its chains while that takes its time. */
+/**
+ * The number of deltas at which a point is resolved. It is half of the limit, so that later points can extend the
+ * chains while the resolving runs.
+ */
 const DELTAS_SOON = DELTAS_MAX / 2
-/** A takeover waits until its replica is resolved. Hashing this much takes about a minute on two slow cores. */
+/**
+ * The amount of unhashed data at which a replica is resolved, because a takeover must wait for that work. Hashing this
+ * much takes about a minute on two slow cores.
+ */
 const TAKEOVER_BYTES = 4 * 1024 ** 3
-/** The newest point is resolved when its successor is late, but not sooner than this. Its host may be lost. */
+/**
+ * The minimum age at which the newest point is resolved because its successor is late. A late successor may mean that
+ * the VM's host is lost.
+ */
 const LATE_MS = 60_000
-/** Each VM has a point to resolve every hour. If one is still due at this age, the others may not get their turn. */
+/**
+ * The age of an unresolved point from which the resolving counts as behind. Each VM has a point to resolve every hour,
+ * so other VMs may then not get their turn.
+ */
 const BEHIND_MS = 900_000
-/** Most points that lie between two longer-lived ones are gone after this time, and their steps with them. */
+/**
+ * The time for which a resolved point keeps its step. After that time, most points between two longer-lived points have
+ * expired with their steps anyway.
+ */
 const STEP_KEEP_MS = 3_600_000
 
-/** The image of a disk, followed by the deltas on it, if it has any. */
+/** Returns the base image of a disk, followed by the deltas on top of it, if there are any. */
 export function chainOf({ chains, disks }: Disks, slot: number): DiskState {
   const chain = chains?.[slot] ?? []
   return chain.length > 0 ? chain : disks.slice(slot, slot + 1)
@@ -35,7 +51,7 @@ export function chainOf({ chains, disks }: Disks, slot: number): DiskState {
 const deltasIn = ({ chains = [] }: Disks): DiskImage[] => chains.flatMap((chain) => chain.slice(1))
 const bytesOf = (deltas: DiskState): number => deltas.reduce((sum, { bytes }) => sum + bytes, 0)
 
-/** Whether a further step may follow this point. */
+/** Returns whether a point's chains can take another delta for each disk without exceeding their limits. */
 export function hasRoomForStep(point: Disks): boolean {
   const deltas = deltasIn(point)
   return deltas.length + point.disks.length <= DELTAS_MAX && bytesOf(deltas) <= 2 * DELTA_BYTES_MAX
@@ -44,7 +60,7 @@ export function hasRoomForStep(point: Disks): boolean {
 /**
  * Returns the chains of the point that a step leads to.
  *
- * @param bases By slot, an image that the disk has had, at which its chain can begin again.
+ * @param bases For each slot, an earlier image of the disk at which its chain can begin again.
  */
 export function chainsAfter(
   before: Disks,
@@ -65,7 +81,10 @@ function shortened(chain: DiskState, base: ChainBase | undefined): DiskState {
   return [{ image: base.image, bytes: base.bytes }, ...chain.slice(chain.length - base.earlierDeltas)]
 }
 
-/** Returns what a peer that holds `earlier` downloads of a point, each image with the one from which it differs least. */
+/**
+ * Returns the images of a point that a peer which holds the point `earlier` must download. `like` names the most
+ * similar image that the peer has.
+ */
 export function imagesToFetch(
   point: Point,
   earlier: Point | undefined,
@@ -73,7 +92,8 @@ export function imagesToFetch(
   const held = new Set(earlier?.chains?.flat().map(({ image }) => image))
   const deltas = new Set([...deltasIn(point), ...(point.step?.deltas ?? [])].map(({ image }) => image))
   const likeOf = (image: ImageId): ImageId | undefined => {
-    // A delta resembles no other image. It names the blank one, because only an image without `like` is announced in the DHT.
+    // A delta resembles no other image. It gets the blank image as `like`, because an image without `like` would be
+    // announced in the DHT.
     if (deltas.has(image)) return BLANK.image
     const slot = point.disks.findIndex((_, at) => chainOf(point, at)[0]?.image === image)
     return earlier && slot >= 0 ? chainOf(earlier, slot)[0]?.image : undefined
@@ -85,12 +105,12 @@ export function imagesToFetch(
 }
 
 /**
- * Puts the images of a resolved point in the place of its chains, in that point or in a later one. Returns the same object if no chain of
- * `point` begins with one of them.
+ * Replaces the chains of a resolved point with its new images, either in that point or in a later point. Returns the
+ * same object if no chain of `point` continues a chain of `resolved`.
  */
 export function rebased(point: Point, resolved: Point, images: DiskState): Point {
   const { chains = [], ...rest } = point
-  // Its chains may have been shortened while it was resolved.
+  // The resolved point itself is matched by id, because its chains may have been shortened while it was being resolved.
   if (point.id === resolved.id) return { ...rest, disks: [...images] }
   const shorter = chains.map((chain, slot) => {
     const start = resolved.chains?.[slot] ?? []
@@ -104,15 +124,18 @@ export function rebased(point: Point, resolved: Point, images: DiskState): Point
   return { ...point, chains: shorter }
 }
 
-/** A point keeps its step for the holders of replicas, but not for days: the step has its changes a second time. */
+/**
+ * Drops the step of a resolved point after STEP_KEEP_MS. The step is kept at first for the holders of replicas, but it
+ * stores the point's changes a second time.
+ */
 export function withoutOldStep(point: Point, ageMs: number): Point {
   const isUnused = point.step !== undefined && point.chains === undefined && ageMs > STEP_KEEP_MS
   return isUnused ? withoutDeltas(point) : point
 }
 
 /**
- * Returns the steps that lead from one point to a later one, the oldest first. It returns undefined if one of them is no longer held, or
- * has a delta for other disks than the last one.
+ * Returns the steps that lead from one point to a later point, the oldest first. Returns `undefined` if a step is not
+ * held any more, or covers other disks than the last step.
  */
 export function stepsBetween(fromId: string, to: Point, held: readonly Holding[]): Step[] | undefined {
   const slotsOf = (step?: Step): string | undefined => step?.deltas.map(({ slot }) => slot).join()
@@ -129,9 +152,9 @@ export function stepsBetween(fromId: string, to: Point, held: readonly Holding[]
 }
 
 /**
- * Returns the points of a VM that are to be resolved although nobody has asked for them, the oldest first.
+ * Returns the points of a VM that should be resolved in the background, the oldest first.
  *
- * @param holdings Of one VM, the oldest first.
+ * @param holdings The points of one VM, the oldest first.
  */
 export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Point[] {
   const scheduled = holdings.filter(({ point }) => point.cause === 'schedule')
@@ -139,9 +162,10 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
     const { keepMs = Infinity, point, role, storedMs } = holding
     if (point.chains === undefined) return false
     const before = scheduled[at - 1]
-    // Such a point would keep the deltas of earlier points, with all that was overwritten since, for days.
+    // A point that outlives its predecessor is resolved. Otherwise it would keep the deltas of earlier points for days,
+    // including data that was overwritten since.
     if (keepMs > (before?.keepMs ?? Infinity)) return true
-    // The next point and a takeover go on from the newest point, so the chains of the others may stay long.
+    // The next point and a takeover continue from the newest point, so the chains of older points may stay long.
     if (at < scheduled.length - 1) return false
     const deltas = deltasIn(point)
     const isLong = deltas.length >= DELTAS_SOON || bytesOf(deltas) >= DELTA_BYTES_MAX
@@ -153,10 +177,11 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
 }
 
 /**
- * Tells whether resolving the point `due` in the background may give way to guests. It may not at the holder of a replica, where a
- * takeover would wait for it, nor when that work falls behind, or the newest chains have reached three quarters of their bounds.
+ * Returns whether the point `due` may be resolved at low priority, in favour of guests. That is not allowed for a
+ * replica, because a takeover would wait for it. Nor is it allowed when the resolving falls behind, or when the newest
+ * chains have reached three quarters of their limits.
  *
- * @param holdings These are the points of its VM, the oldest first.
+ * @param holdings The points of the same VM, the oldest first.
  */
 export function mayResolveSlowly(due: Point, holdings: readonly Holding[], uptimeMs: number): boolean {
   const newest = holdings.findLast(({ point }) => point.cause === 'schedule')
@@ -169,7 +194,7 @@ export function mayResolveSlowly(due: Point, holdings: readonly Holding[], uptim
   )
 }
 
-/** Estimates what resolving a point hashes, by taking each block with data to lie in another chunk. */
+/** Estimates the bytes that resolving a point must hash, assuming that each changed block lies in a different chunk. */
 function bytesToHash(point: Disks): number {
   const ofDisks = point.disks.map(({ bytes }, slot) =>
     Math.min(bytes, (bytesOf(chainOf(point, slot).slice(1)) / BLOCK_BYTES) * CHUNK_BYTES),

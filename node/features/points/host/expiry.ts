@@ -1,13 +1,19 @@
-/** Which points of a VM a holder deletes. Pure. Invariant: the newest point, the newest replica and an operator's snapshots always stay. */
+/**
+ * Decides which recovery points of a VM a holder deletes. The functions are pure.
+ *
+ * Invariant: the newest point, the newest replica and an operator's snapshots always stay.
+ */
 import type { Point } from '../../../../protocols/points.ts'
 import { lifetimeMs } from '../../../vm/protection.ts'
 import { superseded } from './automatic-points.ts'
 import type { Holding } from './holdings.ts'
 
 /**
- * @param holdings Of one VM, the oldest first.
- * @param keep The VM's present rule, if it runs on this host and has one. It then replaces the lifetimes of its scheduled points.
- * @param everyMs Of that rule, as for `lifetimeMs`.
+ * Returns the points whose lifetime has ended.
+ * @param holdings The points of one VM, the oldest first.
+ * @param keep The VM's current retention rule, if the VM runs on this host and has one. It overrides the stored
+ * lifetimes of scheduled points.
+ * @param everyMs The interval of that rule's schedule, as for `lifetimeMs`.
  */
 export function expired(
   holdings: readonly Holding[],
@@ -15,7 +21,8 @@ export function expired(
   keep: string | undefined,
   everyMs?: number,
 ): Point[] {
-  // Epochs and numbers of replicas come from another peer, so the one that came last stays as well.
+  // The replica that arrived last is kept too, because the epochs and numbers that order replicas come from another
+  // peer and may be wrong.
   const replicas = holdings.filter(({ role }) => role === 'replica')
   const newest = [replicas.at(-1), lastStored(replicas), holdings.findLast(({ role }) => role === 'own')].map(
     (each) => each?.point,
@@ -40,8 +47,9 @@ export const lastStored = (holdings: readonly Holding[]): Holding | undefined =>
   )
 
 /**
- * The lifetime, from now, of the newest replica when the next one arrives; undefined if its own is longer. It stays for as long again as
- * it has been the newest. Otherwise one worthless point would end the only replica of a VM that has been off for months.
+ * Returns the extended lifetime of the newest replica when its successor arrives, or `undefined` if its remaining
+ * lifetime is longer. The replica stays for as long again as it has been the newest. Otherwise one worthless point
+ * would replace the only replica of a VM that has been off for months.
  */
 export function extendedKeepMs(
   { keepMs = Infinity, storedMs }: Holding,

@@ -1,11 +1,12 @@
 /**
- * Snapshots follow a VM that has moved, after the move and at the pace of any other download. Its other points stay where they were made
- * until they expire. All of them can be restored from anywhere meanwhile.
+ * Transfers the snapshots of a moved VM to its new host, after the move and at the pace of any other download. The VM's
+ * other points stay where they were made until they expire. All of them can be restored from anywhere meanwhile.
  *
  *   earlier host ──`point.follow`, each minute──▶ the VM's host: reads the snapshot, downloads it, syncs its record
  *   earlier host ◀─────────`point.delete`──────── the VM's host
  *
- * Invariant: the earlier host deletes a snapshot only after a later one holds it, so two hosts never delete each other's.
+ * Invariant: the earlier host deletes a snapshot only after a later host holds it, so two hosts never delete each
+ * other's copy.
  */
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { contentOf } from '../../../../protocols/points.ts'
@@ -31,10 +32,16 @@ type Ports = Pick<CapturerPorts, 'use'> & {
   readonly vms: Pick<Vms, 'grantOf'>
 }
 
-/** While the new host downloads, is unreachable, or runs an earlier version. */
+/**
+ * The interval at which the offer is repeated while the new host is downloading, is unreachable, or runs an older
+ * release.
+ */
 const OFFER_MS = 60_000
 
-/** Offers the snapshots of VMs that have left this host, the newest first: it differs least from the disks that have moved. */
+/**
+ * The loop that offers the snapshots of departed VMs to their new hosts. The newest snapshot goes first, because it
+ * differs least from the disks that have moved.
+ */
 export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }> = {
   name: 'snapshot-offers',
   on: 'every-peer',
@@ -59,7 +66,7 @@ export const SNAPSHOT_OFFERS: Loop<Context & { points: { holdings: Holdings } }>
     )
     // The snapshots of a VM that was deleted elsewhere stay here.
     if (!offer.ok && offer.failure.code !== 'NOT_FOUND') refuse(offer.failure)
-    // A VM that comes back may leave again at once.
+    // The pause ends early if the VM comes back, because the VM may leave again at once.
     yield* poll(OFFER_MS, () => vms.grantOf(vm), 1_000)
   },
 }
@@ -76,7 +83,10 @@ export class Following {
     this.#holdings = holdings
   }
 
-  /** At the VM's host. It ends with the first failure, and the next offer goes on from there. */
+  /**
+   * Fetches the offered snapshots to the VM's host. It stops at the first failure, and the next offer continues from
+   * there.
+   */
   take(vm: VmId, holder: PeerId, ids: readonly string[]): void {
     if (holder === this.#ports.self || this.#ports.spentOn(holder) !== undefined) return
     this.#fetching.run(vm, (done) => this.#ports.runner.run(this.#takeAll(vm, holder, ids), done))
@@ -101,7 +111,7 @@ export class Following {
     using _use = this.#ports.use(...imagesIn(point))
     const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
     yield* waitFor((done) => this.#ports.pull(wanted, () => {}, done))
-    // An operator may have deleted it meanwhile.
+    // The snapshot is read again, because an operator may have deleted it during the download.
     yield* ask(this.#ports, holder, 'point.read', named)
     yield* waitFor((done) => this.#holdings.add({ point, role: 'own' }, done))
     return true

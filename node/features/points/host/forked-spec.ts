@@ -1,4 +1,4 @@
-/** The spec of a VM that takes the place of another one, under a new id. */
+/** Builds the spec of a fork, which is a VM that replaces another VM under a new id. */
 import type { VmId } from '../../../../protocols/ids.ts'
 import { macOf } from '../../../vm/mac.ts'
 import { networkConfig } from '../../../drivers/network/network-config.ts'
@@ -7,9 +7,10 @@ import type { VmSpec } from '../../../vm/spec.ts'
 import { keptUuid } from '../../../vm/uuid.ts'
 
 /**
- * What the old id has determined is written into it, so the guest finds the same cards, and cloud-init the same instance.
+ * Returns the fork's spec. Values that were derived from the old id are written out, so that the guest finds the same
+ * NICs and cloud-init sees the same instance.
  *
- * @param names Of the VMs in its new site. It depends on no others.
+ * @param names The names of the VMs at the fork's site. Dependencies on other VMs are dropped.
  */
 export function forkedSpec(
   vm: VmId,

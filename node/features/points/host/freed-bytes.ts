@@ -1,6 +1,7 @@
 /**
- * What the deletion of a point would free on this peer: the chunks that no related image has at the same place. The same content may lie
- * elsewhere as well, so it is an upper bound. It costs a comparison of manifests, and reads no chunk.
+ * Estimates the bytes that deleting a point would free on this peer, by counting the chunks that no related image has
+ * at the same offset. The same content may also lie at another offset, so the result is an upper bound. It only
+ * compares manifests, and reads no chunk.
  */
 import type { ChunkId, ImageId } from '../../../../protocols/ids.ts'
 import { LOOKUP_IDS } from '../../../../migration/availability/missing-chunks.ts'
@@ -10,10 +11,10 @@ import { attempt, type Routine, waitFor } from '../../../base/routine.ts'
 import { readManifest, readOrRefuse } from '../../images/store/stored-chunks.ts'
 import type { Stores } from './attachments.ts'
 
-/** Parts that are compared before other work gets a turn: some milliseconds. */
+/** The number of manifest parts that are compared before yielding, which takes some milliseconds. */
 const PARTS_AT_ONCE = 64
 
-/** @param others Images that stay, the most similar first. Those without a manifest here are left out. */
+/** @param others The images that stay, the most similar first. Images without a local manifest are ignored. */
 export function* freedBytes(
   { chunks, manifests }: Stores,
   image: ImageId,
@@ -57,7 +58,7 @@ function batchOf(
 function onlyIn(own: Manifest, related: readonly Manifest[], part: number): ChunkId[] {
   const first = part * PART_CHUNKS
   const others = related.filter((other) => first < chunkCount(other))
-  // A copy, because the next call for any image reuses the buffer.
+  // The hashes are copied, because the next call of `part` for any image reuses the buffer.
   const hashes = Buffer.from(own.hashes.part(part))
   if (others.some((other) => hashes.equals(other.hashes.part(part)))) return []
   const indexes = Array.from(

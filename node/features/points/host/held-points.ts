@@ -1,6 +1,6 @@
 /**
- * The points of holdings.ts in memory. An office may hold 300,000, so no question here reads all of them, and the points of a VM share the
- * fields that are equal.
+ * Indexes the recovery points of holdings.ts in memory. A central site may hold 300,000 points, so no query reads all
+ * of them, and the points of a VM share equal field values.
  */
 import { codec } from '../../../../protocols/codec.ts'
 import { imagesOf } from '../../../../protocols/disk-state.ts'
@@ -12,32 +12,41 @@ export const milliseconds = integer(0, 2 ** 52)
 
 const holdingShape = record({
   point,
-  /** `own`: the VM's host has made it. It is deleted with the VM. `kept`: it ends with the kept copy named `copy`. `replica`: see replica-receiver.ts. */
+  /**
+   * The reason why this peer holds the point. An `own` point was made by the VM's host, and is deleted with the VM. A
+   * `kept` point ends with the kept copy named `copy`. For `replica`, see replica-receiver.ts.
+   */
   role: oneOf('own', 'replica', 'kept'),
-  /** By `uptimeMs`. */
+  /** The time at which the point was stored, on the clock of `Holdings.uptimeMs`. */
   storedMs: milliseconds,
-  /** Absent: until an operator deletes it. */
+  /** The point's lifetime. Without it, the point is kept until an operator deletes it. */
   keepMs: optional(milliseconds),
   copy: optional(text(256)),
-  /** The volumes in it that a recovered log had lost were given back (node/features/volumes/host-volumes.ts). */
+  /**
+   * Whether the point's volumes that a recovered log had lost have been registered again
+   * (node/features/volumes/host-volumes.ts).
+   */
   isSalvaged: optional(boolean),
 })
 export type Holding = Of<typeof holdingShape>
 export const holdingRecord = codec('point', holdingShape)
 
 export class HeldPoints {
-  /** The newest `storedMs` that was recovered. */
+  /** The newest `storedMs` among the records that were loaded from the store. */
   lastStoredMs = 0
   /** The points of kept copies. */
   readonly ofCopies = new Set<Holding>()
   readonly snapshots = new Set<Holding>()
   readonly withChains = new Set<Holding>()
-  /** The oldest first. A change makes a new array. */
+  /** The points of each VM, the oldest first. Every change makes a new array. */
   readonly #byVm = new Map<VmId, Holding[]>()
-  /** How many points of each VM name have the image, without those of kept copies. Most images have one, and then only that name. */
+  /**
+   * The reference counts of each image by VM name, not counting the points of kept copies. Most images belong to a
+   * single point, and then only the VM's name is stored.
+   */
   readonly #users = new Map<ImageId, string | Map<string, number>>()
 
-  /** Adds a record of the store, before anything is read. */
+  /** Loads one record from the store. Call it only before the first query. */
   recover(value: Uint8Array): void {
     const holding = this.#admit(holdingRecord.decode(value))
     const all = this.#byVm.get(holding.point.vm) ?? []
@@ -54,13 +63,13 @@ export class HeldPoints {
     return this.#byVm.get(vm) ?? []
   }
 
-  /** The names of the VMs whose points have this image. */
+  /** Returns the names of the VMs whose points use this image. */
   usersOf(image: ImageId): string[] {
     const users = this.#users.get(image)
     return typeof users === 'string' ? [users] : [...(users?.keys() ?? [])]
   }
 
-  /** Replaces a holding of the same point. */
+  /** Adds a point, and replaces an earlier record of the same point. */
   put(added: Holding): void {
     const { id, vm } = added.point
     const holding = this.#admit(added)
@@ -85,7 +94,7 @@ export class HeldPoints {
     return holding
   }
 
-  /** @returns The other holdings of the VM. */
+  /** Removes the given points from the indexes, and returns the VM's remaining points. */
   #release(vm: VmId, ids: ReadonlySet<string>): Holding[] {
     for (const holding of this.of(vm).filter((each) => ids.has(each.point.id))) {
       this.ofCopies.delete(holding)
@@ -118,7 +127,10 @@ export const imagesIn = (each: Point): ImageId[] => imagesOf(contentOf(each.disk
 const placeOf = (holding: Holding, all: readonly Holding[]): number =>
   all.findLastIndex((each) => comparePoints(each.point, holding.point) <= 0) + 1
 
-/** An equal point. A field that differs from `like` is copied, because a decoded string keeps all of its message in memory. */
+/**
+ * Returns a copy of a point that shares its equal field values with `like`. A field that differs is copied, because a
+ * decoded string keeps its whole message in memory.
+ */
 function sharing(original: Point, like: Point | undefined): Point {
   const shared: Record<string, unknown> = { ...original }
   for (const [field, value] of Object.entries(original)) {

@@ -1,9 +1,10 @@
 /**
- * The recovery points that this peer holds: one record each in the store. Their images are references of retention.
+ * Stores the recovery points that this peer holds, as one record each. Their images count as referenced, so `Retention`
+ * keeps them.
  *
- * Invariants: a point is listed only once its record is synced, and its caller has synced its images before. Its images are protected from
- * the call of `add` until its record is deleted. Ages are counted by the time for which this peer has run, so a jump of the clock
- * changes none, and a peer that was off keeps its points longer.
+ * Invariants: a point is listed only once its record is synced, and its caller has synced its images before. Its images
+ * are protected from the call of `add` until its record is deleted. Ages are counted by the time for which this peer
+ * has run, so a jump of the clock changes no age, and a peer that was off keeps its points longer.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { codec } from '../../../../protocols/codec.ts'
@@ -23,7 +24,7 @@ export { type Holding, imagesIn }
 const UPTIME = key('pointTime')
 const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
 
-/** Where the next point of a VM continues: after this number, and with this lineage. */
+/** The number and lineage from which a VM's next point continues. */
 type Last = Of<typeof pointPlace>
 const lastRecord = codec('last point', pointPlace)
 
@@ -45,9 +46,12 @@ type Ports = {
 export class Holdings {
   readonly #ports: Ports
   readonly #held: HeldPoints
-  /** Points whose record is being written or deleted. */
+  /** The points whose record is being written or deleted. */
   readonly #inProgress = new Set<Point>()
-  /** The place of each VM's newest point that was deleted. Other peers may still hold that point, so its number is not used again. */
+  /**
+   * The number and lineage of each VM's newest deleted point. Other peers may still hold that point, so its number is
+   * not used again.
+   */
   readonly #deleted = new Map<VmId, Last>()
   readonly #zeroMs: number
 
@@ -63,12 +67,12 @@ export class Holdings {
     this.#zeroMs = ports.clock.nowMs() - Math.max(this.#held.lastStoredMs, ...saved)
   }
 
-  /** For how long this peer has run while it held points. */
+  /** Returns the total time for which this peer has run while it held points, across restarts. */
   uptimeMs(): number {
     return Math.round(this.#ports.clock.nowMs() - this.#zeroMs)
   }
 
-  /** If that is lost, points only stay longer. */
+  /** Writes the uptime without a sync. If the write is lost, points only stay longer. */
   saveUptime(): void {
     const value = uptimeRecord.encode({ ms: this.uptimeMs() })
     this.#ports.store.write([{ kind: 'put', key: UPTIME, value }], false, () => {})
@@ -78,12 +82,12 @@ export class Holdings {
     return this.#held.vms()
   }
 
-  /** The oldest first. */
+  /** Returns the points of a VM, the oldest first. */
   of(vm: VmId): readonly Holding[] {
     return this.#held.of(vm)
   }
 
-  /** The number and the lineage of the next point of a VM in this epoch. */
+  /** Returns the number and the lineage for the next point of a VM in this epoch. */
   nextPlace(vm: VmId, epoch: Epoch): Pick<Point, 'lineage' | 'number'> {
     const before = this.of(vm).findLast(({ point }) => compareEpochs(point.epoch, epoch) === 0)?.point
     const deleted = this.#deleted.get(vm)
@@ -93,7 +97,7 @@ export class Holdings {
     return { lineage: lineageAfter(before), number: (before?.number ?? 0) + 1 }
   }
 
-  /** Forgets the places of deleted points of VMs that are no longer on this host. */
+  /** Forgets the numbers of deleted points for VMs that have left this host. */
   forgetDeleted(isGone: (vm: VmId) => boolean): void {
     for (const vm of this.#deleted.keys().filter(isGone)) {
       this.#deleted.delete(vm)
@@ -117,7 +121,10 @@ export class Holdings {
     return this.of(vm).findLast(({ point }) => point.id === id)
   }
 
-  /** Gives the points of a VM another form of the same content, and deletes the images that they no longer need. Their ages stay. */
+  /**
+   * Replaces the points of a VM with another representation of the same content, and deletes the images that they do
+   * not need any more. The ages of the points do not change.
+   */
   rewrite(vm: VmId, change: (point: Point, ageMs: number) => Point, done: Done<void>): void {
     const busy = new Set([...this.#inProgress].map(({ id }) => id))
     // A point that is being deleted must not be written again.
@@ -138,7 +145,7 @@ export class Holdings {
     })
   }
 
-  /** Replaces a holding of the same point, but a replica only by a replica. */
+  /** Stores a point. It replaces an earlier record of the same point, except that only a replica can replace a replica. */
   add(terms: Omit<Holding, 'storedMs'>, done: Done<void>): void {
     const holding = { ...terms, storedMs: this.uptimeMs() }
     const { id, vm } = holding.point
@@ -176,7 +183,7 @@ export class Holdings {
     })
   }
 
-  /** Those of role `kept`. */
+  /** Returns the points of kept copies, which have the role `kept`. */
   ofCopies(): Holding[] {
     return [...this.#held.ofCopies]
   }
@@ -189,12 +196,12 @@ export class Holdings {
     return [...new Set([...this.#held.withChains].map(({ point }) => point.vm))]
   }
 
-  /** The names of the VMs whose points have this image, without the points of kept copies. */
+  /** Returns the names of the VMs whose points use this image, not counting the points of kept copies. */
   usersOf(image: ImageId): string[] {
     return this.#held.usersOf(image)
   }
 
-  /** Those points, by name or time. It reads all points of these VMs. */
+  /** Describes the points that use an image, by snapshot name or by time. It reads all points of the VMs concerned. */
   describeUsers(image: ImageId): string[] {
     const names = this.usersOf(image)
     return this.vms()
@@ -208,8 +215,8 @@ export class Holdings {
   }
 
   /**
-   * What `usersOf` lacks, and the newest point of each VM. The point of a kept copy counts as a part of it, so that the deletion of the
-   * copy frees both.
+   * Returns the image references that `usersOf` does not cover, and those of each VM's newest point. The point of a
+   * kept copy counts as part of that copy, so that deleting the copy frees both.
    */
   references(copies: readonly string[]): Reference[] {
     const newest = this.vms().flatMap(

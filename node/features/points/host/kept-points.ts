@@ -38,13 +38,19 @@ type Ports = Stores & {
   readonly vms: Pick<Vms, 'grantOf'>
 }
 
-/** Of a point from which its VM has gone on. */
+/** The lifetime of a kept copy's point once its VM has continued from that state and the copy's files are deleted. */
 const SUPERSEDED_MS = 7 * 86_400_000
-/** The disks of a move are read once the CPU is no longer needed for that move, or for its way back. */
+/**
+ * The delay before the disks that a move has left are read, so that the CPU stays free for that move or for a move
+ * back.
+ */
 const SETTLE_MS = 10_000
-/** After failures in a row. Each attempt may read whole disks, but a volume in them is lost until one succeeds. */
+/**
+ * The first and the longest backoff after consecutive failures. Each attempt may read whole disks, but a volume on
+ * those disks stays lost until an attempt succeeds.
+ */
 const RETRY_MS = [10_000, 300_000] as const
-/** The driver does not announce a new kept copy. */
+/** The polling interval of the loop. Polling is needed, because the driver does not announce a new kept copy. */
 const REST = { restMs: 1_000 }
 
 export const KEPT_POINTS: Loop<{ points: { kept: KeptPoints }; vms: Vms }> = {
@@ -62,7 +68,7 @@ export class KeptPoints {
   readonly #ports: Ports
   readonly #holdings: Holdings
   readonly #capturer: Capturer
-  /** By the name of the copy. `why`: of its last failure. */
+  /** The backoff of each kept copy, keyed by its name. `why` describes its last failure. */
   readonly #waits = new Map<string, { untilMs: number; why?: string; failures?: number }>()
 
   constructor(ports: Ports, holdings: Holdings, capturer: Capturer) {
@@ -71,7 +77,10 @@ export class KeptPoints {
     this.#capturer = capturer
   }
 
-  /** Whether disks that a restore has replaced are yet to become a point, or why they have not. */
+  /**
+   * Returns `running` while disks that a restore has replaced have yet to become a point, or the reason why that has
+   * failed.
+   */
   conversionOf(vm: VmId): 'running' | { readonly why: string } | undefined {
     const copy = this.#ports.drivers.disks.keptCopies().find((each) => each.vm === vm && isReplaced(each))
     if (copy === undefined) return undefined
@@ -83,7 +92,7 @@ export class KeptPoints {
     return this.#waits.values().some(({ why }) => why !== undefined)
   }
 
-  /** Does the next thing that is due. */
+  /** Performs the next due step: removes an obsolete point, makes a point of a kept copy, or deletes a copy's files. */
   *advance(): Routine<Rest | void> {
     const { clock, drivers, events } = this.#ports
     const copies = drivers.disks.keptCopies()
@@ -143,9 +152,13 @@ export class KeptPoints {
     yield* waitFor((done) => this.#ports.drivers.disks.dropKeptCopy(copy.name, done))
   }
 
-  /** Earlier versions kept no spec with a copy, so it gets the VM's present one. Their disks of a VM never changed. */
+  /**
+   * Builds the record for a kept copy of an older release, which stored no spec with it. The VM's current spec is used,
+   * because the set of a VM's disks never changed in those releases.
+   */
   *#guessRecord({ name, vm }: KeptCopy): Routine<NonNullable<KeptCopy['point']>> {
-    // Its name has the epoch, unless that is of a recovered group or unknown. Then it counts as the oldest.
+    // The epoch is parsed from the copy's name. An unknown epoch, or an epoch of a recovered group, counts as the
+    // oldest.
     const [, home = 0, placement = 0] = (/^\.(\d+)\.(\d+)/.exec(name.slice(vm.length)) ?? []).map(Number)
     const epoch = [0, home, 0, placement] as const
     const { spec } = yield* askHere(this.#ports, 'vm.show', { name: vm })
@@ -155,7 +168,7 @@ export class KeptPoints {
 
 const isReplaced = ({ point }: KeptCopy): boolean => point?.cause === 'replaced'
 
-/** The same after a restart, so that a copy becomes one point. */
+/** Derives a point's id from its kept copy. The id is the same after a restart, so that a copy becomes only one point. */
 function idOf({ atMs, name }: KeptCopy): string {
   const digest = hash('sha256', `${name} ${atMs}`, 'buffer')
   let at = 0

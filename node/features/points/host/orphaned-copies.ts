@@ -1,7 +1,7 @@
 /**
- * The standby copy of a VM that another site has recovered from an older replica, or that was deleted by force with its volumes. The VM's host may
- * never return, and then the newest writes are nowhere else. So it is kept like the disks of that host, and becomes a recovery point
- * (kept-points.ts).
+ * Preserves the standby copy of a VM that another site has recovered from an older replica, or that was deleted by
+ * force with its volumes. The VM's host may never return, and the newest writes then exist nowhere else. So the standby
+ * copy is kept like the disks of that host, and becomes a recovery point (kept-points.ts).
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { printEpoch } from '../../../../protocols/epoch.ts'
