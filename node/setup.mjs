@@ -1,12 +1,12 @@
 /**
- * What `npm run demo`, `npm test` and `npm run check` do first: the packages of package-lock.json through `npm ci`, and
- * QEMU and network tools through apt when they are missing. Plain JavaScript for Node 20 without packages, because on a
- * fresh clone there is nothing else yet. Costs under 100 ms when nothing is to do.
+ * Prepares a checkout for `npm run demo`, `npm test` and `npm run check`. It installs the packages of package-lock.json
+ * with `npm ci`, and any missing QEMU and network tools with apt. It is plain JavaScript for Node 20 without packages,
+ * because a fresh clone has nothing else yet. It takes under 100 ms when there is nothing to do.
  *
- * With `--packages` it leaves the system alone: type checks and simulations run without QEMU. `--long` adds what
- * only drills and benchmarks need, and `--disks` what `npm run faults -- disks` needs.
+ * With `--packages` it installs only npm packages, because type checks and simulations run without QEMU. `--long` adds
+ * the tools that only drills and benchmarks need, and `--disks` the tools that `npm run faults -- disks` needs.
  *
- * Ends with 0, or with 2 and one line on stderr that says what to install.
+ * It exits with 0, or with 2 and one line on stderr that says what to install.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -15,7 +15,7 @@ import { delimiter, join, resolve } from 'node:path'
 
 const root = join(import.meta.dirname ?? new URL('.', import.meta.url).pathname, '..')
 const lockFile = join(root, 'package-lock.json')
-/** Holds the hash of the lock that node_modules was made from. */
+/** The file with the hash of the package-lock.json that node_modules was made from. */
 const marker = join(root, 'node_modules', '.godwit-lock')
 /** npm's own record of what it put into node_modules. */
 const hiddenLock = join(root, 'node_modules', '.package-lock.json')
@@ -27,7 +27,7 @@ const TOOLS = [
   ['qemu-storage-daemon', 'qemu-system-common'],
   ['ip', 'iproute2'],
   ['tc', 'iproute2'],
-  // Networks between sites need root, and so do their tests.
+  // Networks between sites need root, and so do their tests, so only root gets these tools.
   ...(process.platform === 'linux' && process.getuid() === 0
     ? [
         ['nft', 'nftables'],
@@ -74,7 +74,8 @@ const TOOLS = [
         ['mkfs.xfs', 'xfsprogs'],
         ['mkfs.btrfs', 'btrfs-progs'],
         ['gcc', 'gcc'],
-        // libc6-dev has the static C library and no program, but it brings this one.
+        // libc6-dev is needed for its static C library. It has no program of its own, but installing it brings
+        // `gencat`.
         ['gencat', 'libc6-dev'],
         ['runc', 'runc'],
         ['slirp4netns', 'slirp4netns'],
@@ -85,7 +86,10 @@ const TOOLS = [
       ]
     : []),
 ]
-/** Another apt may hold the lock: unattended upgrades do, for minutes, on a machine that has just booted. */
+/**
+ * The time to wait for apt's lock. On a machine that has just booted, unattended upgrades may hold the lock for
+ * minutes.
+ */
 const APT_LOCK_SECONDS = 300
 
 class Missing extends Error {}
@@ -96,7 +100,7 @@ try {
 } catch (error) {
   if (!(error instanceof Missing)) throw error
   say(error.message)
-  // Not process.exit: what a failed installer printed may be more than a pipe takes at once.
+  // `process.exit` could cut off a failed installer's output, which may be more than a pipe takes at once.
   process.exitCode = 2
 }
 
@@ -105,7 +109,8 @@ function installPackages() {
   if (read(marker) === wanted) return
   if (!installedAlready()) {
     say('installing packages (npm ci)')
-    // dev and optional are named because NODE_ENV=production would leave out AVA, and omit=optional Node 24 itself.
+    // dev and optional are named because NODE_ENV=production would leave out AVA, and omit=optional would leave out
+    // Node 24 itself.
     const npm = ['ci', '--include=dev', '--include=optional', '--no-audit', '--no-fund', '--loglevel=error']
     const status = run('npm', npm)
     if (status !== 0) fail(`npm ci failed (${status}); it needs the npm registry or a filled cache`)
@@ -113,7 +118,7 @@ function installPackages() {
   writeFileSync(marker, wanted)
 }
 
-/** Whether node_modules, made by somebody's own `npm ci` or `npm install`, is what the lock asks for. */
+/** Whether a node_modules from the developer's own `npm ci` or `npm install` matches package-lock.json. */
 function installedAlready() {
   const found = read(hiddenLock)
   if (found === undefined) return false
@@ -137,7 +142,8 @@ function installTools() {
 
   say(`installing ${packages} (apt-get)`)
   const install = (show) => apt(show, 'install', '--no-install-recommends', ...packages.split(' '))
-  // The lists of a fresh machine are empty or old: both show as a failed install, which need not alarm anybody.
+  // The package lists of a fresh machine may be empty or outdated. So the first install fails silently, and is repeated
+  // after an update.
   if (install(false) !== 0 && (apt(true, 'update') !== 0 || install(true) !== 0))
     fail(`apt-get install ${packages} failed`)
   const still = TOOLS.filter(([tool]) => !inPath(tool)).map(([tool]) => tool)
@@ -158,7 +164,7 @@ function apt(show, verb, ...rest) {
   return run('apt-get', [verb, '-y', '-qq', '-o', lock, ...rest], env, show)
 }
 
-/** Runs quietly: what the program printed shows only when it fails, and is to show then. */
+/** Runs a program and returns its exit status. Its output is printed only if it fails and `show` is true. */
 function run(program, args, env = {}, show = true) {
   const options = {
     cwd: root,
@@ -178,7 +184,7 @@ function run(program, args, env = {}, show = true) {
 function inPath(program) {
   const folders = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/sbin']
   return folders.some((folder) => {
-    // It has an `nft` that is not nftables.
+    // Skip node_modules/.bin, which has an `nft` that is not nftables.
     if (folder.includes('node_modules')) return false
     try {
       accessSync(resolve(folder, program), constants.X_OK)

@@ -133,6 +133,9 @@ function quotaOf({ store }: Config): Quota | undefined {
   return quota === 'off' ? undefined : quota
 }
 
-/** By the configuration key, or by a host label `no-vote` with any value but `false`, which other tools set. */
+/**
+ * Whether this peer must not be a Raft voter: because of the key `raft.vote`, or because of a host label `no-vote` with
+ * any value but `false`. Other tools set that label.
+ */
 const mayNotVote = ({ raft, labels }: Config): boolean =>
   !raft.vote || (labels['no-vote'] ?? 'false') !== 'false'

@@ -14,7 +14,10 @@ import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
 import { JOB_KINDS, type JobKind } from './job-kinds.ts'
 
-/** With the type of `exactOptional`, which the OpenAPI document would list as required. */
+/**
+ * Makes a field optional, with the TypeScript type of `exactOptional`. A real `exactOptional` field would be listed as
+ * required in the OpenAPI document.
+ */
 const exactly = <T extends z.ZodType>(schema: T) => schema.optional() as unknown as z.ZodExactOptional<T>
 
 export const SCHEMA_VERSION = 1
@@ -29,7 +32,10 @@ const outOfSightSince = z
   .describe('when it stopped answering; null while it answers, or that is not known yet')
 const stale = z.boolean().describe(`older than ${STALE_MS} ms, and a newer report is overdue`)
 
-/** Names of peers are unique in their site only. Tables show these values; JSON and CSV keep the plain names. */
+/**
+ * Repeats ambiguous peer names as site/name, because a peer's name is unique only in its site. Tables show these
+ * values; JSON and CSV keep the plain names.
+ */
 export const withSite = z
   .record(z.string(), z.union([z.string(), z.array(z.string())]))
   .optional()
@@ -332,7 +338,7 @@ export const vmView = z.object({
   stale,
 })
 
-/** What peers tell each other of the VMs that gossip leaves out (all-vms.ts). */
+/** A VM as one peer reports it to another when gossip leaves it out (all-vms.ts). */
 export const reportedVm = vmView.omit({
   site: true,
   createdAt: true,
@@ -707,7 +713,7 @@ export const cutView = z.object({
   result: z.string(),
 })
 
-/** One member of a group, as its leader sees it; without a leader, as the answering peer does. */
+/** One member of a Raft group as its leader sees it, or as the answering peer sees it if there is no leader. */
 export const healthView = z.object({
   group: z.string(),
   peer: z.string(),

@@ -1,4 +1,7 @@
-/** Compare-and-set for commands that replace a value which their proposer has read and changed. Two of them at once would lose one change. */
+/**
+ * Compare-and-set for commands that replace a value which their proposer has read and changed. Without it, two
+ * concurrent commands would lose one change.
+ */
 import type { Failure } from '../../protocols/errors.ts'
 import { CHECKED_CHANGES } from '../../protocols/features.ts'
 import { optional, since, text } from '../../protocols/shape.ts'
@@ -6,7 +9,7 @@ import { digestOf } from '../vm/spec-digest.ts'
 
 const DIGITS = 16
 
-/** The field of such a command: a digest of the value that was read. */
+/** The field of a compare-and-set command that holds a hash of the value that the proposer read. */
 export const basis = since(CHECKED_CHANGES, optional(text(DIGITS)))
 
 const shortDigest = (value: unknown): string => digestOf([value]).slice(0, DIGITS)

@@ -1,14 +1,17 @@
 /**
- * What the mesh's log says of the monthly budgets of sites. Each peer that has one reports how it stands, a few times in a month; the
- * counts themselves stay in its site. Pure.
+ * The monthly traffic budgets of sites in the mesh's log. Each peer that has a budget reports its state, which changes
+ * a few times a month. The byte counts stay in the peer's site. The functions are pure.
  */
 import { integer, type Of, oneOf, record } from '../../protocols/shape.ts'
 
-/** The worst comes last. `short`: by the forecast it ends before the month. `low`: most of it is used. */
+/**
+ * The states of a budget, the worst last. `short` means that the forecast exceeds the budget, and `low` that most of
+ * the budget is used.
+ */
 const BUDGET_STATES = ['enough', 'short', 'low', 'spent'] as const
 export type BudgetState = (typeof BUDGET_STATES)[number]
 
-/** Its month begins on `day`, and the present one ends at `untilMs`. */
+/** A peer's report of its budget. Billing months begin on `day`, and the current month ends at `untilMs`. */
 export const budgetReport = record({
   bytes: integer(1, Number.MAX_SAFE_INTEGER),
   day: integer(1, 28),
@@ -18,9 +21,15 @@ export const budgetReport = record({
 export type BudgetReport = Of<typeof budgetReport>
 
 const LOW_SHARE = 0.8
-/** A forecast that was over the budget has to fall to this share of it. Each change is an entry in the log, and an alert. */
+/**
+ * A forecast that was over the budget must fall to this share of it before the state returns to `enough`. Each change
+ * of state costs a log entry and an alert.
+ */
 const ENOUGH_AGAIN_SHARE = 0.9
-/** A peer reports the new month by its own clock. If it has not after this time, it is down, and holds nothing back any more. */
+/**
+ * A report expires this long after the end of its month. A peer reports the new month by its own clock. If it has not
+ * done so by then, it is down, and its old report must not hold data back.
+ */
 const OUTDATED_MS = 3_600_000
 
 export function budgetState(
@@ -39,7 +48,7 @@ export function budgetState(
 export const isCurrent = ({ untilMs }: BudgetReport, wallMs: number): boolean =>
   wallMs < untilMs + OUTDATED_MS
 
-/** Of the reports of one site, the one that holds. */
+/** Returns the report that counts for a site: the worst state, and then the smallest budget. */
 export const worstOf = (reports: readonly BudgetReport[]): BudgetReport | undefined =>
   reports.toSorted(
     (a, b) => BUDGET_STATES.indexOf(b.state) - BUDGET_STATES.indexOf(a.state) || a.bytes - b.bytes,

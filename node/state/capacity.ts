@@ -1,9 +1,10 @@
 /**
- * Whether a host has room for a VM, as the site's state machine checks it. The proposer has chosen the host (node/placement/); this
- * check only stops two proposals from taking the same room.
+ * The check by the site's state machine that a host has the capacity for a VM. The proposer has chosen the host
+ * (node/placement/); this check only stops two proposals from taking the same capacity.
  *
- * Frozen: every member runs it on every entry, and keeps its refusals, so a change here makes two versions disagree about one log.
- * test/fixtures/logs holds each refusal. A new condition for hosts belongs in node/placement/filters.ts, and needs no feature level.
+ * This code is frozen. Every member runs it on every entry, and keeps its refusals, so a change here makes two versions
+ * disagree about one log. test/fixtures/logs holds each refusal. A new condition for hosts belongs in
+ * node/placement/filters.ts, and needs no feature level.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -23,7 +24,10 @@ export type HostLoad = {
   readonly id: PeerId
   readonly name: string
   readonly capacity: Readonly<Resources> & { readonly driver: string; readonly labels: Labels }
-  /** What VMs take that are placed on the host, are moving to it, have their synchronous copy or a reservation there. */
+  /**
+   * The resources of the VMs that are placed on the host, are moving to it, or have their synchronous copy or a
+   * reservation there.
+   */
   readonly committed: Resources
 }
 
@@ -34,7 +38,10 @@ export type HostLoad = {
 export const CPU_OVERCOMMIT = 4
 const MIB = 1024 ** 2
 
-/** In this order. Each returns why it refuses the host. They compare with what the host has committed, not with current usage. */
+/**
+ * The capacity checks, in the order in which they run. Each returns why it refuses the host. They compare with the
+ * host's committed resources, not with its current usage.
+ */
 export const CAPACITY = {
   hypervisor: ({ capacity }) => (capacity.driver === 'none' ? { say: 'no-hypervisor' } : undefined),
   memory: ({ capacity, committed }, { memoryMiB }) =>
@@ -84,7 +91,11 @@ export function noRoom(
   return deviceTaken(state, id, vm)
 }
 
-/** @param except A VM whose synchronous copy does not count, because the VM would take its place. */
+/**
+ * Returns each host's capacity and committed resources.
+ *
+ * @param except A VM whose synchronous copy does not count, because the VM would take the copy's place.
+ */
 export function hostLoads(state: SiteState, except = ''): HostLoad[] {
   const hosts = new Map<PeerId, HostLoad>()
   for (const { id, name, ...capacity } of Object.values(state.hosts))
@@ -109,7 +120,7 @@ export function hostLoads(state: SiteState, except = ''): HostLoad[] {
   return [...hosts.values()]
 }
 
-/** A reservation has no `disks`: only the sizes in its spec count. */
+/** Returns the resources and labels that a VM needs. A reservation has no `disks`, so only the sizes in its spec count. */
 export function demandOf(vm: Sized): Demand {
   const { cpus, memoryMiB, labels, disks } = agreedSpec(vm)
   const diskBytes = disks.reduce(

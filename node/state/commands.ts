@@ -1,13 +1,15 @@
 /**
  * A replicated command is one row, and a group's state machine is a table of rows (mesh-machine.ts, site-machine.ts).
  *
- * To add a command, write its row in a file of mesh-commands/ or site-commands/, and give it a level in protocols/features.ts. Codec,
- * permission check, recovery and docs/internals/protocols.md read the row. The order of `fields` is their order in the log.
+ * To add a command, write its row in a file of mesh-commands/ or site-commands/, and give it a level in
+ * protocols/features.ts. Codec, permission check, recovery and docs/internals/protocols.md read the row. The order of
+ * `fields` is their order in the log.
  *
- * The row cannot be the only place. Levels are one order that both groups share with features that are not commands, and the code that
- * reports and raises them lies below node/.
+ * A level cannot be defined in the row alone. Levels form one sequence that both groups share with features that are
+ * not commands, and the code that reports and raises them lies below node/.
  *
- * Invariant: the same commands in the same order give the same state and answers in every version. test/fixtures/logs holds that.
+ * Invariant: the same commands in the same order give the same state and answers in every version. test/fixtures/logs
+ * checks that.
  */
 import { codec } from '../../protocols/codec.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
@@ -20,27 +22,37 @@ import type { Proposer } from './proposers.ts'
 import { answeredAt } from './refusals.ts'
 import type { SiteState } from './site.ts'
 
-/** The group's feature level and agreed time, as of the entry. */
+/** The group's feature level and replicated time at the log entry that is being applied. */
 export type At = { readonly level: number; readonly nowMs: number }
 
 type Row<State, F extends Fields, Answer> = {
   readonly fields: F
-  /** The feature that added the command. A group below that level refuses it. */
+  /** The feature level that added the command. A group below that level refuses the command. */
   readonly level?: number
   readonly by: Proposer<RecordOf<F>, State>
   /**
-   * What a recovery does with an entry that may not have been committed. Some were: the leader learns it first, and has acknowledged
-   * them. The rest of the group may have overwritten others. So a command that ends something is `dropped`: a take, a cancel or a
-   * deletion that was never committed would let a VM run twice, or lose it. A command that only adds something is `applied`.
+   * What a recovery does with an entry that is not known to be committed. The lost leader may have committed and
+   * acknowledged such an entry, or the rest of the group may have overwritten it. So a command that ends something is
+   * `dropped`: a take, a cancel or a deletion that was never committed would let a VM run twice, or lose it. A command
+   * that only adds something is `applied`.
    */
   readonly uncommitted: 'applied' | 'dropped'
-  /** The command inside this one, whose row decides in a recovery and names the role of its proposer. */
+  /**
+   * Returns the command that this command wraps. The wrapped command's row decides in a recovery, and names the role of
+   * the proposer.
+   */
   readonly standsFor?: (command: RecordOf<F>) => Kinded
-  /** Total and deterministic. It changes `state` in place, or answers with a failure. */
+  /**
+   * Applies the command: changes `state` in place, or returns a failure. It must be deterministic, and defined for
+   * every input.
+   */
   readonly apply: (state: State, command: RecordOf<F>, at: At) => Outcome<Answer>
 }
 
-/** `meshRow(fields)(rest)`: two calls, so that the compiler knows the fields when it reads `by` and `apply`. */
+/**
+ * Makes the builder of rows, used as `meshRow(fields)(rest)`. With two calls, the compiler knows the fields when it
+ * checks `by` and `apply`.
+ */
 const rowOf =
   <State>() =>
   <F extends Fields>(fields: F) =>
@@ -94,7 +106,7 @@ export function commandShape<Command>(
   return tagged(Object.fromEntries(shapes)) as Shape<Command>
 }
 
-/** The row of a command, or of the one that it stands for. */
+/** Returns the row of a command, or of the command that it wraps (`standsFor`). */
 export function rowFor<State, Command extends Kinded>(
   { rows }: TableMachine<State, Command>,
   command: Command,
@@ -103,7 +115,10 @@ export function rowFor<State, Command extends Kinded>(
   return rows[kind as Command['kind']]
 }
 
-/** The same state machine for entries that may not have been committed. */
+/**
+ * Wraps a state machine for a recovery's entries that may not have been committed. It drops the commands that end
+ * something.
+ */
 export const endingNothing = <State, Command extends Kinded>(
   machine: TableMachine<State, Command>,
 ): Machine<State, Command> => ({

@@ -1,8 +1,9 @@
 /**
- * Keeps `dependsOn` in step with the names of a site's VMs. Part of the site's state machine: total and deterministic.
+ * Keeps `dependsOn` in step with the names of a site's VMs. It is part of the site's state machine, so it is
+ * deterministic and defined for every input.
  *
- * Invariant: a rename changes the VM and all that depend on it in one entry, or nothing. No command that was made from a spec before
- * the rename brings the old name back.
+ * Invariant: a rename changes the VM and all VMs that depend on it in one entry, or nothing. No command that was made
+ * from a spec before the rename brings the old name back.
  */
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -11,20 +12,29 @@ import { agreedSpec } from './vm-spec.ts'
 
 type Stored = { readonly spec: string }
 
-/** The check of a log entry does not cover this key, so it may be anything. */
+/**
+ * Returns the names in a spec's `dependsOn`. The validation of log entries does not cover this key, so its value may be
+ * anything.
+ */
 export function dependenciesOf(vm: Stored): readonly string[] {
   const { dependsOn } = agreedSpec(vm) as { dependsOn?: unknown }
   return Array.isArray(dependsOn) ? dependsOn.filter((each) => typeof each === 'string') : []
 }
 
-/** A name that `after` adds to the dependencies, and that no VM has. One that was there before may be of a VM that has left. */
+/**
+ * Returns a dependency that `after` adds and that no VM has as its name. Existing dependencies are not checked, because
+ * they may name a VM that has left.
+ */
 export function missingDependency({ vms }: SiteState, after: Stored, before?: Stored): string | undefined {
   const known = before === undefined ? [] : dependenciesOf(before)
   const added = dependenciesOf(after).filter((name) => !known.includes(name))
   return added.find((wanted) => !Object.values(vms).some(({ name }) => name === wanted))
 }
 
-/** The new specs of the VMs that depend on `vm`. BUSY if one is moving, from or to this site: its move has a copy of its spec. */
+/**
+ * Returns the new specs of the VMs that depend on the renamed `vm`. Fails with BUSY if such a VM is moving from or to
+ * this site, because its move has a copy of its spec.
+ */
 export function renamedInDependents(state: SiteState, vm: SiteVm, to: string): Outcome<[SiteVm, string][]> {
   const depends = (other: Stored): boolean => dependenciesOf(other).includes(vm.name)
   const dependents = Object.values(state.vms).filter((other) => other !== vm && depends(other))

@@ -1,8 +1,10 @@
 /**
- * Which VM holds a named device of a host. Placement asks this first, and the site's state machine again.
+ * Tells which VM holds a named device of a host. Placement checks this first, and the site's state machine checks it
+ * again.
  *
- * A VM holds the devices of its spec, also while it is stopped, and at both ends of a move. One that leaves the spec is held until the
- * host reports that no guest has it (`releasing`). Frozen like capacity.ts.
+ * A VM holds the devices of its spec, even while it is stopped, and at both ends of a move. A device that is removed
+ * from the spec stays held until the host reports that no guest has it (`releasing`). This code is frozen, like
+ * capacity.ts.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -13,7 +15,10 @@ import { agreedSpec } from './vm-spec.ts'
 type Stored = { readonly spec: string }
 type Holder = Stored & Pick<SiteVm, 'name' | 'releasing'>
 
-/** No shape has checked this key of its spec. */
+/**
+ * Returns the device names in a VM's spec. The validation of log entries does not cover this key, so its value may be
+ * anything.
+ */
 export function devicesOf(vm: Stored): string[] {
   const { devices } = agreedSpec(vm) as { readonly devices?: unknown }
   return Array.isArray(devices) ? devices.filter((each) => typeof each === 'string') : []
@@ -25,7 +30,7 @@ export const holds = (vm: Holder, device: string): boolean =>
 export const hasDevice = ({ hosts }: SiteState, host: PeerId, device: string): boolean =>
   Object.hasOwn(hosts[host]?.devices ?? {}, device)
 
-/** The VMs that are on a host, or on their way to it. */
+/** Returns the VMs that are on a host, or are moving to it. */
 export const vmsAt = ({ reservations, vms }: SiteState, host: PeerId): Holder[] => [
   ...Object.values(vms).filter((vm) => vm.host === host || vm.move?.host === host),
   ...Object.values(reservations).filter((each) => each.host === host && each.lapsed !== true),
@@ -37,7 +42,10 @@ export function whyHeld(device: string, others: readonly Holder[]): Words | unde
   return { say: devicesOf(holder).includes(device) ? 'device-held' : 'device-kept', device, vm: holder.name }
 }
 
-/** Hosts have no devices below feature level RUNTIMES, so nothing is refused there. */
+/**
+ * Returns a failure if another VM holds one of the VM's devices on the host. Below the feature level RUNTIMES, hosts
+ * have no devices, so nothing is refused.
+ */
 export function deviceTaken(state: SiteState, host: PeerId, vm: Holder): Failure | undefined {
   for (const device of devicesOf(vm).filter((each) => hasDevice(state, host, each))) {
     const why = whyHeld(
@@ -50,7 +58,7 @@ export function deviceTaken(state: SiteState, host: PeerId, vm: Holder): Failure
   return undefined
 }
 
-/** Call it before a VM gets another spec on the same host. */
+/** Marks the devices that the next spec drops as `releasing`. Call it before a VM gets another spec on the same host. */
 export function keepDevices(state: SiteState, vm: SiteVm, next: Stored): void {
   const named = Object.keys(state.hosts[vm.host]?.devices ?? {})
   setReleasing(

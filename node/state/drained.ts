@@ -1,18 +1,22 @@
 /**
- * The VMs that drains took from their hosts, for `peer drain --undo --move-back`. Unlike the plan of a drain, an entry does not expire.
- * It holds while the VM is at its `at`. Every member applies this when a move is taken:
+ * Records the VMs that drains moved off their hosts, for `peer drain --undo --move-back`. Unlike the plan of a drain,
+ * an entry does not expire. It is valid while the VM is on the entry's host `at`. Every member applies this table when
+ * a move is committed:
  *
- *   the move is            the VM's entries
- *   a step of a drain      get one more; that of the destination ends
- *   to a host that it left end from that host's on
- *   a step of a policy     follow the VM
- *   any other              end: an operator has chosen its place
+ *   the move is                   the VM's entries
+ *   a step of a drain             gain an entry for the drained host, and lose the destination's
+ *   to a host that the VM left    lose that host's entry and all later entries
+ *   a step of a policy            follow the VM
+ *   any other move                are deleted, because an operator has chosen the VM's host
  */
 import { PLACEMENT } from '../../protocols/features.ts'
 import { SITE_VMS_MAX } from '../../protocols/limits.ts'
 import type { SiteState, SiteVm } from './site.ts'
 
-/** Call it while the VM still has its old host and its mark. */
+/**
+ * Updates the drain entries of a VM whose move is committed. Call it while the VM's record still has the old host and
+ * its `move`.
+ */
 export function noteDeparture(state: SiteState, { host, id, move, name }: SiteVm, level: number): void {
   if (level < PLACEMENT || move === undefined) return
   const plan = Object.values(state.plans ?? {}).find(({ steps }) => steps.some(({ job }) => job === move.m))
@@ -27,7 +31,7 @@ export function noteDeparture(state: SiteState, { host, id, move, name }: SiteVm
     ...all.filter(({ vm }) => vm !== id),
     ...homes().map((from) => ({ vm: id, name, from, at: move.host })),
   ]
-  // This log does not learn what becomes of a VM at another site, so the oldest entries make room.
+  // This log does not learn what becomes of a VM at another site, so the oldest entries are dropped to bound the list.
   if (entries.length > 0) state.drained = entries.slice(-SITE_VMS_MAX)
   else delete state.drained
 }

@@ -1,5 +1,6 @@
 /**
- * What becomes of a candidate, from what the sites of its open waves report. The first rule that fits decides:
+ * Decides the next step of the rollout of a candidate revision, from the reports of the sites in its open waves. The
+ * first rule that fits decides:
  *
  *   a site of the first wave has failed, or more than `maxFailed` have     withdraw
  *   an operator has paused                                                 wait
@@ -9,11 +10,14 @@
  *   fewer than half of all opened sites have passed                        wait; in the last wave one is enough
  *   otherwise                                                              promote
  *
- * A site that is cut off, held, stopped or blocked is unavailable. That is no failure, and no proof either.
+ * A site that is cut off, held, stopped or blocked is unavailable. Such a site counts neither as failed nor as passed.
  */
 import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
 
-/** `outdated`: its godwit cannot read the mesh's log. `over-budget`, `disk-full`: it downloads nothing. `absent`: the mesh has no such site. */
+/**
+ * The states of the contact with a site. `outdated` means that its release cannot read the mesh's log. With
+ * `over-budget` or `disk-full` it downloads nothing. `absent` means that the mesh has no such site.
+ */
 export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'over-budget', 'disk-full', 'absent'] as const
 export type Contact = (typeof CONTACTS)[number]
 
@@ -22,7 +26,10 @@ export type JudgedSite = {
   readonly wave: number | undefined
   readonly contact: Contact
   readonly report: Pick<FleetReport, 'state' | 'target'> | undefined
-  /** This peer has no digest of it, as after a restart. So it may have fallen silent in the middle of its update. */
+  /**
+   * Whether this peer has no digest of the site, as after a restart. The site may then have fallen silent in the middle
+   * of its update.
+   */
   readonly isUnheard?: boolean
 }
 
@@ -30,17 +37,17 @@ export type Rollout = {
   readonly number: number
   readonly wave: number
   readonly waves: number
-  /** A count, or a share of the opened sites. */
+  /** The most sites that may fail, as a count or as a percentage of the sites in the open waves. */
   readonly maxFailed: string
   readonly pausedBy: 'operator' | 'silence' | undefined
-  /** Silent sites with which an operator has let it go on. */
+  /** The number of silent sites despite which an operator has resumed the rollout. */
   readonly acceptedSilent: number
 }
 
 export type Verdict = {
-  /** `stall`: waits for sites that are unavailable. */
+  /** The next step. `stall` means waiting for sites that are unavailable. */
   readonly step: 'withdraw' | 'pause' | 'resume' | 'promote' | 'wait' | 'stall'
-  /** Those that are the reason. */
+  /** The sites that are the reason for the step. */
   readonly sites: readonly string[]
 }
 
@@ -97,13 +104,13 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
 }
 
 export function resultOf({ contact, report }: JudgedSite, number: number): Result {
-  // These hold for any revision.
+  // The states `held` and `left` apply whichever revision the report is about.
   if (report?.state === 'held' || report?.state === 'left') return 'unavailable'
   const result = report?.target === number ? RESULTS[report.state] : 'pending'
   if (contact === 'reachable' || result === 'passed' || result === 'failed') return result
   return result === 'begun' && contact === 'cut-off' ? 'silent' : 'unavailable'
 }
 
-/** Of `3` or `10%`. */
+/** Converts a count or percentage, such as `3` or `10%`, into a number out of `total`. */
 export const amountOf = (text: string, total: number): number =>
   ((Number.parseFloat(text) || 0) * (text.endsWith('%') ? total : 100)) / 100

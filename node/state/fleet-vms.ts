@@ -1,4 +1,4 @@
-/** Which VMs a fleet has in a site's log, and which revision their disks are of. */
+/** Finds a fleet's VMs in a site's state, and the revision that their disks belong to. */
 import { fleetOfVm, type Member, type SiteFleet } from './site-fleets.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import type { DiskRevision } from '../../protocols/fleets.ts'
@@ -6,7 +6,7 @@ import type { VmId } from '../../protocols/ids.ts'
 
 export type Placed = { readonly member: Member; readonly vm: SiteVm }
 
-/** The VMs that the fleet has now. */
+/** Returns the fleet's current VMs, without deleted or released VMs. */
 export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet): Placed[] =>
   members.flatMap((member) => {
     const vm = vms[member.vm]
@@ -16,8 +16,9 @@ export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet
 export const UNKNOWN_REVISION: DiskRevision = { number: 0, userDataDigest: '' }
 
 /**
- * A recovered log may lack the rollback of an update, and the earlier disks would then pass the checks in place of the revision. So the
- * disks of each VM on trial count as unknown. A renewal that the log still has is repeated by its host.
+ * Marks the revision of the disks as unknown for each VM that is being checked after an update. A recovered log may
+ * lack the rollback of that update, and the earlier disks would then pass the checks in place of the revision. A disk
+ * update that the log still has is repeated by the VM's host.
  */
 export function voidTrials(site: SiteState): void {
   for (const { member, vm } of Object.values(site.fleets ?? {}).flatMap((fleet) => placedIn(site, fleet))) {
@@ -27,7 +28,11 @@ export function voidTrials(site: SiteState): void {
   }
 }
 
-/** For a recovery point of the VM. @param renewed The last renewal that its disks have got. */
+/**
+ * Returns the revision of a VM's disks, to be stored in a recovery point.
+ *
+ * @param renewed The id of the last disk update that was applied to the disks.
+ */
 export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): DiskRevision | undefined {
   const member = fleetOfVm(site, vm)?.members.find((each) => each.vm === vm)
   if (member === undefined || member.replaced !== undefined) return member?.replaced?.revision
@@ -36,7 +41,10 @@ export function revisionOfDisks(site: SiteState, vm: VmId, renewed?: string): Di
   return edition ? { number: edition.revision, userDataDigest: edition.userDataDigest } : UNKNOWN_REVISION
 }
 
-/** The VM's user data in the target of its fleet, unless that has other text or other versions of secrets. */
+/**
+ * Returns the user data of the fleet's target revision, if it has the same text and the same versions of secrets as the
+ * VM's.
+ */
 export function userDataOfFleet(site: SiteState, vm: VmId): string | undefined {
   const fleet = fleetOfVm(site, vm)
   const { spec, userDataDigest } = JSON.parse(fleet?.head.target?.terms ?? '{}') as {

@@ -1,8 +1,8 @@
 /**
- * Which generation of a site's group is valid when the group was recovered more than once (design.md, section 3, Loss). Two
- * operators who recover the same log on two hosts that are cut off from each other create two groups, each with a
- * leader. Their grants are told apart by epoch, and none of them ends another. When the hosts are connected again, the
- * mesh's log decides: it registers the first generation that is proposed to it.
+ * Decides which generation of a site's group is valid when the group was recovered more than once (design.md, section
+ * 3, Loss). Two operators who recover the same log on two hosts that are cut off from each other create two groups,
+ * each with a leader. Their grants are told apart by epoch, and neither group's grants end the other's. When the hosts
+ * are connected again, the mesh's log decides: it registers the first generation that is proposed to it.
  *
  *   (none) ──a site's leader proposes its generation──▶ registered ──one that was started with knowledge of it──▶ replaced
  *                                                       └── any other: a rival, kept for people to see
@@ -22,21 +22,24 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { dictionary, list, type Of, optional, record, type RecordOf, text } from '../../protocols/shape.ts'
 import { generation, lineage, member } from './recovery.ts'
 
-/** `member`: the member that recovered the group; empty when it was rebuilt from a host's own records. */
+/**
+ * The fields that identify a generation. `member` has recovered the group, and is empty if the group was rebuilt from a
+ * host's own records.
+ */
 const begun = { generation, member }
 const registeredShape = record({ ...begun, rivals: list(record(begun), RIVALS_MAX) })
 export type Registered = Of<typeof registeredShape>
 
-/** By site; absent where no group was recovered. */
+/** The registered generation of each site. A site whose group was never recovered has no entry. */
 export const generations = optional(dictionary(registeredShape, SITES_MAX))
 
-/** `before`: the generations that it replaces. */
+/** The fields of the command that registers a site's generation. `before` lists the generations that it replaces. */
 export const siteGeneration = { site: siteId, siteName: text(63), ...begun, before: lineage }
 type Begun = RecordOf<typeof siteGeneration>
 
 type Registry = { generations?: Record<string, Registered> | undefined }
 
-/** Whether a record names that generation, started by that member. */
+/** Returns a test for the record of generation `of`, started by the member `by`. */
 export const isBegun =
   (of: number, by: string) =>
   (each: RecordOf<typeof begun>): boolean =>
@@ -52,7 +55,7 @@ export function register(state: Registry, command: Begun): Outcome<undefined> {
     state.generations = { ...state.generations, [site]: { generation: next, member: by, rivals } }
     return ok(undefined)
   }
-  // A generation that the registered one replaced is no rival.
+  // The proposed generation does not replace the registered generation, so it is recorded as a rival.
   if (!known.rivals.some(isSame))
     known.rivals = [...known.rivals, { generation: next, member: by }].slice(-RIVALS_MAX)
   return failed({
@@ -63,15 +66,16 @@ export function register(state: Registry, command: Begun): Outcome<undefined> {
   })
 }
 
-/** Whether a generation was started without knowledge of the registered one. */
+/** Whether a generation was started without knowledge of the registered generation. */
 export function isRival(registered: Registered | undefined, of: number): boolean {
   if (registered === undefined || of === registered.generation) return false
-  // Two generations with the same ordinal were started from the same log, and the mesh has chosen the other one.
+  // Two generations with the same ordinal were started from the same log, and the mesh has chosen the registered
+  // generation.
   const isSibling = partsOf(of).ordinal === partsOf(registered.generation).ordinal
   return isSibling || registered.rivals.some((each) => each.generation === of)
 }
 
-/** Whether a log of one generation replaces a log of another. */
+/** Whether a log of the generation `heard` replaces this peer's log of the generation `own`. */
 export function outranks(registered: Registered | undefined, heard: number, own: number): boolean {
   if (heard === own || isRival(registered, heard)) return false
   return heard > own || (isRival(registered, own) && heard === registered?.generation)

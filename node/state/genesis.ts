@@ -10,25 +10,28 @@ import type { Op } from '../../storage/store.ts'
 export const MESH_GROUP = 'mesh'
 export const siteGroupOf = ({ siteName }: Pick<Identity, 'siteName'>): string => `site/${siteName}`
 
-/** The first peer of a mesh founds the mesh's group, the first peer of a site the site's. */
+/**
+ * Returns the groups that a peer founds. The first peer of a mesh founds the mesh's group, and the first peer of a site
+ * founds the site's group.
+ */
 export const groupsFounded = (identity: Identity, foundsSite: boolean): string[] => [
   ...(identity.founds ? [MESH_GROUP] : []),
   ...(foundsSite ? [siteGroupOf(identity)] : []),
 ]
 
-/** The first members of a group that `peers` found together. */
+/** Returns the first members of a group that `peers` found together. */
 export const firstMembers = (peers: readonly PeerId[], dice: Dice): MemberId[] =>
   peers.map((peer) => memberOf(peer, newIncarnation(dice)))
 
-/** The first records of `member`, one of the founders; `voters` are all of them. */
+/** Returns the store writes with which `member` founds a group. `voters` are all the founders. */
 export const foundingOps = (group: string, member: MemberId, voters: readonly MemberId[]): Op[] =>
   initialOps(group, { member, generation: 0 }, genesis(voters))
 
-/** The first records of a peer that founds its groups alone. */
+/** Returns the store writes with which a peer founds its groups alone. */
 export const foundAlone = (groups: readonly string[], peer: PeerId, dice: Dice): Op[] =>
   groups.flatMap((group) =>
     firstMembers([peer], dice).flatMap((member) => foundingOps(group, member, [member])),
   )
 
-/** Which of the two groups that this peer is in. */
+/** Names one of the two Raft groups that this peer belongs to. */
 export type GroupName = 'mesh' | 'site'

@@ -1,6 +1,7 @@
 /**
- * What each host holds according to its site's log. node/features/hosts/ adds what only the host knows, and
- * node/placement/start-needs.ts has what a start needs. State machines read this file, so a change of a result needs a feature level.
+ * Lists the VMs, copies and volumes that each host holds according to its site's log. node/features/hosts/ adds what
+ * only the host knows, and node/placement/start-needs.ts has what a start needs. State machines read this file, so a
+ * change of a result needs a feature level.
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -10,15 +11,18 @@ import type { SiteState, SiteVm } from './site.ts'
 import { volumesOn } from './volumes.ts'
 
 type Held = {
-  /** The VMs whose disks it has. */
+  /** The VMs whose disks are on the host. */
   readonly vms: readonly SiteVm[]
-  /** The VMs that move to it inside the site. */
+  /** The VMs that are moving to the host from within the site. */
   readonly arriving: readonly SiteVm[]
-  /** The VMs whose synchronous copy it has. */
+  /** The VMs whose synchronous copy is on the host. */
   readonly copies: readonly SiteVm[]
-  /** The free volumes whose images it keeps. */
+  /** The free volumes whose images the host stores. */
   readonly volumes: readonly string[]
-  /** The volumes that are still in its disks, or its copy, of a VM which was taken or deleted by force. */
+  /**
+   * The volumes whose data is still in the host's disks or synchronous copy of a VM that was taken over or deleted by
+   * force.
+   */
   readonly lostVolumes: readonly string[]
 }
 
@@ -35,7 +39,7 @@ export function heldBy(site: SiteState, host: PeerId): Held {
   }
 }
 
-/** Names of the VMs that are on a host, on their way to it, or have their synchronous copy there. */
+/** Returns the names of the VMs that are on a host, are moving to it, or have their synchronous copy there. */
 export function vmsNeeding(site: SiteState, host: PeerId): string[] {
   const { arriving, copies, vms } = heldBy(site, host)
   const reserved = Object.values(site.reservations).filter(
@@ -44,7 +48,10 @@ export function vmsNeeding(site: SiteState, host: PeerId): string[] {
   return [...new Set([...vms, ...arriving, ...copies, ...reserved].map(({ name }) => name))]
 }
 
-/** After the volumes of a VM were lost by its deletion. A copy that is behind, or that a recovered log names, would give old data unnoticed. */
+/**
+ * Names the standby as a source for the volumes that were lost with a VM's forced deletion. A copy that is behind, or
+ * that predates a recovery of the log, is not used, because it would silently give old data.
+ */
 export function leaveVolumesToStandby(site: SiteState, vm: SiteVm): void {
   const { generation, standby, state } = pairOf(vm) ?? {}
   if (standby === undefined || state === 'behind' || generation !== generationOf(site)) return

@@ -1,4 +1,7 @@
-/** What the mesh's log keeps of a fleet: which revisions there are, and how far the newest has gone. Their content is in the swarm. */
+/**
+ * The record of a fleet in the mesh's state: its revisions, and the progress of the newest revision's rollout. The
+ * content of the revisions is distributed like images.
+ */
 import { diskImage } from '../../protocols/disk-state.ts'
 import { UNATTENDED } from '../../protocols/features.ts'
 import { revisionNumber } from '../../protocols/fleets.ts'
@@ -30,10 +33,10 @@ export const publishedFields = {
   number: revisionNumber,
   file: diskImage,
   waves: integer(0, WAVES_MAX),
-  /** These peers keep the file and the images. */
+  /** The peers that store the revision's file and images. */
   keepers: list(peerId, REVISION_HOLDERS),
   images: list(imageId, FLEET_IMAGES_MAX),
-  /** By the wall clock of the peer that published it. */
+  /** The time of publication, by the wall clock of the publishing peer. */
   atMs: integer(0, 2 ** 48),
   restores: optional(revisionNumber),
 }
@@ -42,40 +45,46 @@ export const someSites = record({
   count: integer(1, SITES_MAX),
   names: list(name, STOPPED_BY_MAX),
   atMs: publishedFields.atMs,
-  /** What the first of them has reported. It reports that no more once it has gone back. */
+  /**
+   * The failure that the first of these sites has reported. It is stored because the site stops reporting it after its
+   * rollback.
+   */
   why: optional(text(300, 0)),
 })
 
 const listedRevision = record({
   ...publishedFields,
-  /** The sites for which the leader has paused or withdrawn it. Absent if an operator has. */
+  /** The sites because of which the leader has paused or withdrawn the revision. Absent if an operator has done so. */
   stoppedBy: optional(someSites),
-  /** Absent while it is the candidate. */
+  /** How the revision's rollout has ended; absent while the revision is the candidate. */
   end: optional(oneOf('stable', 'withdrawn', 'superseded')),
 })
 export type ListedRevision = Of<typeof listedRevision>
 
-/** A fleet that changes hosts, and has no VMs. A mesh has at most one. */
+/** Marks a fleet that updates hosts, and has no VMs. A mesh has at most one such fleet. */
 export const isOfHosts = since(UNATTENDED, optional(boolean))
 
 const meshFleet = record({
   name,
   project: name,
   isOfHosts,
-  /** The newest last. The newest stable one is never dropped. */
+  /** The fleet's revisions, the newest last. The newest stable revision is never dropped. */
   revisions: list(listedRevision, REVISIONS_KEPT),
-  /** Of the candidate: waves up to this one are open. The first is 1. */
+  /** The last open wave of the candidate's rollout. Waves are counted from 1. */
   wave: integer(0, WAVES_MAX),
   isPaused: boolean,
-  /** Of the candidate, so far. A step names the count that it has seen. */
+  /**
+   * The number of steps in the candidate's rollout so far. Each step names the count that it has seen, as a
+   * compare-and-set.
+   */
   steps: integer(0, 2 ** 32),
-  /** Of the mesh's group, when the newest revision was published. */
+  /** The generation of the mesh's group when the newest revision was published. */
   generation,
-  /** How many sites were silent when an operator last let the rollout go on. */
+  /** The number of sites that were silent when an operator last resumed the rollout. */
   acceptedSilent: optional(integer(0, SITES_MAX)),
 })
 export type MeshFleet = Of<typeof meshFleet>
-/** By name. */
+/** The mesh's fleets, by name. */
 export const meshFleets = dictionary(meshFleet, FLEETS_MAX)
 
 type WithFleets = { readonly fleets?: Readonly<Record<string, MeshFleet>> | undefined }

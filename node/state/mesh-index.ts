@@ -1,6 +1,6 @@
 /**
- * Lists of the mesh's peers and sites. They are looked up several times a second, and a mesh may have thousands: each list is made once
- * for each version of the dictionary.
+ * Cached indexes of the mesh's peers and sites. They are looked up several times a second, and a mesh may have
+ * thousands of peers, so each index is built once for each version of the dictionary.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 
@@ -23,19 +23,22 @@ export type Admitted = {
   readonly peer: PeerId
   readonly site: string
   readonly draining: boolean
-  /** Of its site. */
+  /** Whether the peer's site is metered. */
   readonly metered: boolean
 }
 
 const NONE: readonly Admitted[] = []
 
-/** The ids of the sites of which any peer says that it is metered. */
+/** Returns the ids of the sites that any of their peers reports as metered. */
 export const meteredSites = derived(
   (peers: Peers): ReadonlySet<string> =>
     new Set(Object.values(peers).flatMap(({ site, metered }) => (metered === true ? [site] : []))),
 )
 
-/** The peers that are asleep or going to sleep. For those of its own site a peer asks the site's log, which is newer. */
+/**
+ * Returns the peers that are asleep or going to sleep. For hosts of its own site, a peer reads the site's log instead,
+ * which is newer.
+ */
 export const restingPeers = derived(
   (peers: Peers): ReadonlyMap<PeerId, Sleep> =>
     new Map(Object.values(peers).flatMap(({ id, sleep }) => (sleep ? [[id, sleep]] : []))),
@@ -55,7 +58,7 @@ export const admittedById = derived(
     new Map(allAdmitted(peers).map((each) => [each.peer, each])),
 )
 
-/** By the id of each site that has peers. */
+/** Returns the admitted peers, grouped by the id of their site. */
 export const admittedBySite = derived((peers: Peers): ReadonlyMap<string, readonly Admitted[]> =>
   Map.groupBy(allAdmitted(peers), ({ site }) => site),
 )

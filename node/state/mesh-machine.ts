@@ -44,7 +44,10 @@ const founded = machineOf<MeshState, MeshCommand, Admission | undefined>('mesh c
   rows,
 })
 
-/** `admit` answers an Admission, all others nothing. */
+/**
+ * The mesh's state machine, which refuses all commands before `found`. `admit` answers with an Admission, and the other
+ * commands with no value.
+ */
 export const MESH: typeof founded = {
   ...founded,
   apply: (state, command, level = FEATURE_LEVEL, nowMs) =>

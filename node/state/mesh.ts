@@ -68,12 +68,15 @@ import { spares } from './spares.ts'
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
 export const budget = since(QUIET, optional(budgetReport))
-/** Of a peer that is going to sleep, or is asleep. `level`: the feature level that it knows. */
+/**
+ * The field that marks a peer that is asleep or going to sleep. `level` is the highest feature level that the peer
+ * supports.
+ */
 export const sleep = since(PLACEMENT, optional(record({ isAsleep: boolean, level: featureLevel })))
 export const wallMs = integer(0, 2 ** 48)
 export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
-/** What identifies a move, from its intent on. */
+/** The fields that identify a move, from its intent on. */
 export const moveFields = {
   m: ulid,
   vm: vmId,
@@ -82,52 +85,58 @@ export const moveFields = {
   to: siteId,
   source: peerId,
   host: peerId,
-  /** The source's epoch; `takenEpoch` is the destination's. */
+  /** The VM's epoch at the source. `takenEpoch` computes its epoch at the destination. */
   epoch,
   wanted,
 }
 
-/** `atMs`: when it was asked, by the agreed clock of that home's group. */
+/**
+ * A requested power state that follows a VM to its new home. `atMs` is the time of the request, by the replicated clock
+ * of the site that received it.
+ */
 export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 
-/** Of a VM that was taken from a lost site: what its disks are made from, its name there, when that was, and how much it lacks. */
+/**
+ * The details of a VM that was taken from a lost site: the origin of its disks, its former name, the time of the
+ * recovery, and the period whose writes are lost.
+ */
 export const recovered = record({ origin, was: name, atMs: wallMs, lostMs: wallMs })
 
 const moveShape = record(
   withVmRecord({
     ...moveFields,
-    /** Empty after a cancel, because no host will start the VM from it. */
+    /** The VM's spec. It is emptied by a cancel, because no host will then start the VM from it. */
     spec: text(SPEC_BYTES_MAX, 0),
     state: oneOf('intended', 'taken', 'cancelled'),
     why: text(300, 0),
     disks,
-    /** The mesh group's generation at the intent; after a take, the one at the take. */
+    /** The generation of the mesh's group at the intent or, after a take, at the take. */
     generation: optional(generation),
     named,
-    /** Asked at an earlier home, which the VM left by move m. */
+    /** A power state that was requested at an earlier home, which the VM has left by move `m`. */
     wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
     recovered: since(PAIRS, optional(recovered)),
   }),
 )
 export type MeshMove = Of<typeof moveShape>
 
-/** The operator at another machine that has asked the issuer for a token. */
+/** The remote operator who has asked the issuing peer for a token. */
 const sponsor = since(SITE_RIGHTS, optional(peerId))
-/** When an operator's rights end. */
+/** The time at which an operator's rights end. */
 export const endsMs = since(SITE_RIGHTS, optional(wallMs))
-/** The peer that has admitted in place of a token's issuer. */
+/** The peer that has performed an admission in place of the token's issuer. */
 export const deputy = since(UNATTENDED, optional(peerId))
 export const tokenTerms = {
   sponsor,
-  /** Whether the site that it founds is limited; absent: as `newSites`. */
+  /** Whether a site that is founded with the token is limited. If absent, `newSites` decides. */
   limited: since(SITE_RIGHTS, optional(boolean)),
-  /** Of the operator that it admits. */
+  /** The end of the rights of the operator that the token admits. */
   endsMs,
-  /** Other peers that admit with it, so that it outlasts its issuer. */
+  /** Other peers that accept the token, so that it still works when its issuer is gone. */
   deputies: since(UNATTENDED, optional(list(peerId, DEPUTIES_MAX))),
 }
 
-/** `expiresMs` 0: never. */
+/** The fields of a viewer token. An `expiresMs` of 0 means that the token never expires. */
 export const viewerTokenFields = { id: ulid, name, secretHash, expiresMs: wallMs, issuer: peerId, sponsor }
 const viewerToken = record({ ...viewerTokenFields, isRevoked: optional(boolean) })
 export type ViewerToken = Of<typeof viewerToken>
@@ -141,7 +150,10 @@ export const tiedFields = {
 
 const stateShape = record({
   mesh: text(26, 0),
-  /** The first voters of the mesh's group, and of its first site's: the groups' first configuration. */
+  /**
+   * The mesh's first peer. With `others`, it forms the first Raft configuration of the mesh's group and of the first
+   * site's group.
+   */
   founder: text(64, 0),
   others: optional(list(peerId, VOTERS_MAX - 1)),
   peers: dictionary(
@@ -157,12 +169,12 @@ const stateShape = record({
       signers,
       formerSigners,
       admitted: since(SITE_RIGHTS, optional(record({ by: peerId, atMs: wallMs, deputy }))),
-      /** It has replaced a host, on the order of this site. */
+      /** For a spare that has replaced a host, the site that ordered the replacement. */
       spareFrom: since(UNATTENDED, optional(siteId)),
     }),
     PEERS_MAX,
   ),
-  /** The newest removals. A removed host keeps the VMs that it holds (design.md, section 3). */
+  /** The most recently removed peers. A removed host keeps the VMs that it holds (design.md, section 3). */
   removed: optional(
     dictionary(
       record({
@@ -172,7 +184,7 @@ const stateShape = record({
         atMs: wallMs,
         orphans: integer(0, 2 ** 20),
         by: since(REMOVERS, optional(peerId)),
-        /** A spare has its place, so it may run no guest. */
+        /** Whether a spare has replaced the removed host, which may then run no guest. */
         isReplaced: since(UNATTENDED, optional(boolean)),
       }),
       REMOVED_MAX,
@@ -198,7 +210,10 @@ const stateShape = record({
       issuer: peerId,
       state: oneOf('open', 'used', 'revoked'),
       usedBy: text(64, 0),
-      /** The peer that used it was the only one of its site, so the others wait for it to found the site's group. */
+      /**
+       * Whether the peer that used the token was the only peer of its site. Later peers wait for that peer to found the
+       * site's group.
+       */
       founds: since(REPEATED_JOINS, optional(boolean)),
       operator: since(OPERATORS, optional(boolean)),
       rights,
@@ -206,12 +221,15 @@ const stateShape = record({
     }),
     TOKENS_MAX + SHELF_TOKENS_MAX,
   ),
-  /** Homes that differ from a VM's first one: the site that created it, at E 1. */
+  /** The homes of VMs, where they differ from the default: the site that created the VM, with 1 as the epoch's `E`. */
   homes: dictionary(
     record({
       site: siteId,
       epoch,
-      /** Given by force: above any epoch that a host which is declared gone may hold (`vm-raise` of the site). */
+      /**
+       * Whether the epoch was given by force, above any epoch that a host which is declared gone may hold (see the
+       * site's `vm-raise`).
+       */
       unsafe: optional(boolean),
     }),
     2 ** 20,
@@ -228,7 +246,7 @@ const stateShape = record({
   queue: since(FLEETS, optional(queue)),
   networks: since(NETWORKS, optional(networks)),
   fleets: since(FLEETS, optional(meshFleets)),
-  /** Of a site that joins with a plain token. */
+  /** The limits of a new site that joins with a plain token. If they are absent, such a site is trusted. */
   newSites: limits,
   spares: since(UNATTENDED, optional(spares)),
 })
@@ -237,8 +255,9 @@ type Fields = Of<typeof stateShape>
 type Unchanging<Records extends Record<string, object>> = Readonly<Record<string, Readonly<Records[string]>>>
 
 /**
- * Plain data, with dictionaries by id. Only `applyMesh` changes it. `peers` and `sites` are replaced and never changed in place, so what is
- * derived from them holds as long as they are the same objects (mesh-index.ts).
+ * The mesh's state as plain data, with dictionaries by id. Only `applyMesh` changes it. `peers` and `sites` are
+ * replaced and never changed in place, so indexes of them stay valid as long as they are the same objects
+ * (mesh-index.ts).
  */
 export type MeshState = Omit<Fields, 'peers' | 'sites'> & {
   peers: Unchanging<Fields['peers']>
@@ -268,25 +287,28 @@ export function without<T>(all: ById<T>, id: string): ById<T> {
   return rest
 }
 
-/** After entries were lost, in one of which any of them may have been used. */
+/**
+ * Revokes all open tokens. This is needed after log entries were lost, because a lost entry may have used any of the
+ * tokens.
+ */
 export function revokeOpenTokens({ tokens }: MeshState): void {
   for (const token of Object.values(tokens)) if (token.state === 'open') token.state = 'revoked'
 }
 
-/** By the clock of the peer that asks. */
+/** Whether a viewer token is revoked, or has expired by the calling peer's clock. */
 export const hasEnded = ({ expiresMs, isRevoked = false }: ViewerToken, nowMs: number): boolean =>
   isRevoked || (expiresMs > 0 && expiresMs <= nowMs)
 
-/** The epoch under which the destination of a move runs the VM. */
+/** Returns the epoch under which the destination of a move runs the VM. */
 export const takenEpoch = (move: Pick<MeshMove, 'epoch' | 'generation'>): Epoch =>
   nextHome(move.epoch, move.generation)
 
-/** The home of a VM. Without a record that is the site that created it, at E 1. */
+/** Returns a VM's home. Without a record, that is the site that created the VM, with 1 as the epoch's `E`. */
 export function homeOf(state: MeshState, vm: VmId): { site: string; epoch: Epoch } {
   return state.homes[vm] ?? { site: siteIdOfVm(vm), epoch: [0, 1, 0, 0] }
 }
 
-/** Why a host takes no more VMs; empty when it takes them. */
+/** Returns why a host takes no more VMs, or an empty string if it takes them. */
 export function refusesVms({ peers }: MeshState, host: PeerId): string {
   const peer = peers[host]
   if (peer === undefined) return 'is no peer of the mesh any more'
@@ -301,7 +323,7 @@ export const siteNamed = (
   siteName: string,
 ): MeshState['sites'][string] | undefined => sitesByName(sites).get(siteName)
 
-/** The id of the site whose group that is. */
+/** Returns the id of the site that has the Raft group of this name. */
 export const siteOfGroup = (mesh: Pick<MeshState, 'sites'>, group: string): string | undefined =>
   siteNamed(mesh, group.slice('site/'.length))?.id
 

@@ -15,11 +15,11 @@ import { boolean, optional, since } from '../../protocols/shape.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
 
 /**
- * In an intent or a mark: the source's offers name their generation. Without it, a take belongs to the move's own
- * generation.
+ * The field of a move's intent or record that says that the source's offers name their generation. A take that names
+ * none is then counted in the move's own generation.
  */
 export const named = since(MOVES_ACROSS_RECOVERIES, optional(boolean))
-/** In a take: the generation that the offer named. */
+/** The field of a take that holds the generation which the source's offer named. */
 export const offered = since(MOVES_ACROSS_RECOVERIES, optional(generation))
 
 type Move = {
@@ -28,7 +28,10 @@ type Move = {
   readonly generation?: number | undefined
 }
 
-/** Why a take is refused; undefined when its offer is valid, or when the source is too old to name a generation. */
+/**
+ * Returns why a take is refused. Returns undefined if its offer is valid, or if the source's release is too old to name
+ * a generation.
+ */
 export function staleOffer(
   state: Recovering,
   move: Move,

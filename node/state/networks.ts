@@ -38,35 +38,41 @@ export const networkFields = {
   name,
   subnet,
   blockSize: integer(BLOCK_SIZE.min, BLOCK_SIZE.max),
-  /** For a connection that no rule matches. */
+  /** The action for a connection that no firewall rule matches. */
   default: ruleAction,
   project: since(FLEETS, optional(name)),
 }
 
 const networkShape = record({
   ...networkFields,
-  /** The first one that matches decides. */
+  /** The firewall rules. The first rule that matches decides. */
   rules: list(networkRule, NETWORK_RULES_MAX),
   entries: optional(entries),
-  /** By their number in the subnet. `pool` is empty for one that was reported after a recovery. */
+  /**
+   * The granted address blocks, by their number in the subnet. `pool` is empty for a block that a site has reported
+   * after a recovery.
+   */
   blocks: dictionary(record({ site: siteId, pool: text(26, 0) }), BLOCKS_MAX),
-  /** Addresses whose holders were deleted away from the site that issued them. */
+  /** The addresses whose holders were deleted outside the site that issued them, so that this site can issue them again. */
   returned: dictionary(serial, ADDRESSES_MAX),
-  /** Of the mesh's group, when `blocks` was last known to be complete. */
+  /** The generation of the mesh's group in which `blocks` was last known to be complete. */
   generation,
-  /** By site: the generation in which it has reported its blocks. */
+  /** For each site, the generation in which it has reported its blocks. */
   reported: dictionary(generation, SITES_MAX),
 })
 export type MeshNetwork = Of<typeof networkShape>
-/** By id. */
+/** The mesh's networks, by id. */
 export const networks = dictionary(networkShape, NETWORKS_MAX)
 
 export const poolFields = { id: ulid, generation, meshGeneration: generation }
 export const pool = record({
   ...poolFields,
-  /** By network and address. `holder` is empty once the address is free again. */
+  /** The issued addresses, by network and address. `holder` is empty once the address is free again. */
   issued: dictionary(dictionary(record({ holder: text(64, 0), serial }), ADDRESSES_MAX), 2 * NETWORKS_MAX),
-  /** Addresses of other sites that became free here, until the mesh's log has them. */
+  /**
+   * The addresses from other sites' pools that became free here. They stay in this list until the mesh's log has
+   * recorded their return.
+   */
   returns: list(issuedAddress, SITE_VMS_MAX),
 })
 export type Pool = Of<typeof pool>
@@ -81,7 +87,10 @@ export const networksOf = (mesh: Mesh): MeshNetwork[] => Object.values(mesh.netw
 export const networkNamed = (mesh: Mesh, wanted: string): MeshNetwork | undefined =>
   networksOf(mesh).find((each) => each.name === wanted)
 
-/** The two blocks that each site gets at once take a quarter of the subnet at most, where it is large enough for that. */
+/**
+ * Chooses the block size of a subnet. The first two blocks of all sites together take at most a quarter of the subnet,
+ * if it is large enough for that.
+ */
 export function blockSizeFor(of: string, sites: number): number {
   const size = 2 ** Math.floor(Math.log2(rangeOf(of).size / (8 * Math.max(4, sites))))
   return Math.max(BLOCK_SIZE.min, Math.min(BLOCK_SIZE.max, size))
@@ -93,7 +102,7 @@ export const blockCount = (network: MeshNetwork): number =>
 export const freeBlocks = (network: MeshNetwork): number =>
   blockCount(network) - Object.keys(network.blocks).length
 
-/** The free blocks beyond one for each site that has none. */
+/** Returns the number of free blocks, less one block for each site that has none yet. */
 export function spareBlocks(mesh: Mesh, network: MeshNetwork): number {
   const served = new Set(Object.values(network.blocks).map(({ site }) => site))
   return freeBlocks(network) - Object.keys(mesh.sites).filter((site) => !served.has(site)).length
@@ -107,13 +116,16 @@ export const blocksOf = ({ blocks }: MeshNetwork, poolId: string): number[] =>
     .filter((at) => blocks[at]?.pool === poolId)
     .map(Number)
 
-/** The sites whose reports a recovered mesh needs before it grants a block. */
+/** Returns the sites whose reports a recovered mesh needs before it grants a block. */
 export const unreported = (mesh: Mesh, network: MeshNetwork): string[] =>
   network.generation === generationOf(mesh)
     ? []
     : Object.keys(mesh.sites).filter((site) => network.reported[site] !== generationOf(mesh))
 
-/** The site's pool, if it may issue by this copy of the mesh's log. */
+/**
+ * Returns the site's address pool if it may issue addresses, which requires that it belongs to the current generations
+ * of both logs.
+ */
 export const openPool = (
   site: Recovering & { readonly pool?: Pool | undefined },
   mesh: Mesh,
@@ -122,13 +134,17 @@ export const openPool = (
     ? site.pool
     : undefined
 
-/** What the pool can issue. The least used come first, because clients may still know the last holder by its address. */
+/**
+ * Returns the addresses that the pool can issue. The least used come first, because clients may still know an address
+ * as that of its last holder.
+ */
 export function freeAddresses(network: MeshNetwork, { id, issued }: Pool): IssuedAddress[] {
   const { first, size } = rangeOf(network.subnet)
   const free: IssuedAddress[] = []
   for (const block of blocksOf(network, id))
     for (let at = block * network.blockSize; at < (block + 1) * network.blockSize; at++) {
-      // 1 is the gateway. Some programs take .0 and .255 for broadcasts in any subnet.
+      // Offset 1 is the gateway. Addresses that end in .0 or .255 are skipped, because some programs take them for
+      // broadcasts in any subnet.
       if (at === 1 || at === size - 1 || at % 256 === 0 || at % 256 === 255) continue
       const address = printAddress(first + at)
       const last = issued[network.id]?.[address] ?? { holder: '', serial: 0 }
@@ -138,11 +154,11 @@ export function freeAddresses(network: MeshNetwork, { id, issued }: Pool): Issue
   return free.sort((a, b) => a.serial - b.serial)
 }
 
-/** Its holder is gone. */
+/** Frees an address whose holder is gone. An address of another site's pool is queued for its return. */
 export function release(from: Pool | undefined, held: IssuedAddress): void {
   const own = from?.issued[held.network]?.[held.address]
   if (own?.serial === held.serial) own.holder = ''
-  // Beyond the bound the address stays taken.
+  // If the list of returns is full, the address stays taken.
   else if (own === undefined && from !== undefined && from.returns.length < SITE_VMS_MAX)
     from.returns.push(held)
 }

@@ -1,10 +1,11 @@
 /**
- * Plans in a site's log: steps that its leader carries out one after the other (node/features/moves/plans/plan-runner.ts). Each step is a job on some
- * peer. The log knows no kind of step, so a new kind changes nothing here. The commands are in site-commands/plans.ts.
+ * Plans in a site's log: steps that its leader carries out one after the other
+ * (node/features/moves/plans/plan-runner.ts). Each step is a job on some peer. The log knows no kind of step, so a new
+ * kind changes nothing here. The commands are in site-commands/plans.ts.
  *
  *   pending ──▶ asked: id and peer fixed ──▶ running: that peer has the job ──▶ done, failed or cancelled
  *      ├──────────┴───────────────────────────────────────────────────────────────▲
- *      └◀── for another job, if its job has failed for a passing reason, and changed nothing
+ *      └◀── for another job, if its job has failed for a transient reason, and changed nothing
  *
  * Invariants: under one job id a step never returns to an earlier state, and no step of a cancelled plan is pending.
  */
@@ -31,43 +32,55 @@ import {
 
 const stepState = oneOf('pending', 'asked', 'running', 'done', 'failed', 'cancelled')
 const stepIndex = integer(0, PLAN_STEPS_MAX - 1)
-/** By the clock of the peer that proposes it. */
+/** A wall time, by the clock of the peer that proposes the command. */
 export const wallMs = integer(0, 2 ** 48)
 const jobId = text(26, 0)
 const stepText = optional(text(STEP_TEXT_MAX, 0))
 
-/** What becomes known of a step. */
+/** The fields of a step that change while it is carried out. */
 const progress = {
   state: stepState,
-  /** Committed before its peer is asked, so that a repeated request starts no second job. Empty while it is pending. */
+  /**
+   * The id of the step's job, which is empty while the step is pending. It is committed before the job's peer is asked,
+   * so that a repeated request starts no second job.
+   */
   job: jobId,
   peer: optional(text(64)),
-  /** That peer has reported the job. */
+  /** Whether `peer` has reported that it has the job. */
   hasJob: optional(boolean),
-  /** Jobs that it has had before this one. */
+  /** The number of the step's earlier jobs. */
   retries: optional(integer(0, 1_024)),
-  /** How many steps like it fit side by side. Absent: any number. */
+  /** The number of similar steps that can run in parallel. If absent, there is no limit. */
   atOnce: optional(integer(1, 1_024)),
-  /** JSON, for the operator: the forecast that `atOnce` rests on, and the warnings or the failure with which its start was answered. */
+  /**
+   * Three JSON texts for the operator: the forecast that `atOnce` is based on, and the warnings or the refusal that the
+   * step's start returned.
+   */
   forecast: stepText,
   warnings: stepText,
   refusal: stepText,
-  /** Of its failure. */
+  /** The code of the step's failure, whose text is in `error`. */
   code: stepText,
   error: stepText,
 }
 
 const stepShape = record({
   kind: text(32),
-  /** The id of what it acts on, its name, and how the operator wrote it. */
+  /** The id of the VM or host that the step acts on. `name` is its name, and `typed` is how the operator wrote it. */
   subject: text(256),
   name: text(256),
   typed: text(256),
-  /** Earlier steps that take effect before it. */
+  /** The indexes of the earlier steps that must take effect before this step. */
   needs: list(stepIndex, PLAN_STEPS_MAX),
-  /** It waits for peers that are away. Not so if they were away when it was typed: then it fails as a single command does. */
+  /**
+   * Whether the step waits for unreachable peers. If they were already unreachable when the operator gave the command,
+   * it fails instead, as a single command does.
+   */
   waits: boolean,
-  /** Of a step that the planner has made. `from` and `to`: ids of hosts. `awaits`: earlier steps without whose success it is dropped. */
+  /**
+   * The details of a step that the planner has made. `from` and `to` are ids of hosts. The step is dropped unless the
+   * earlier steps in `awaits` succeed.
+   */
   planned: since(
     PLACEMENT,
     optional(
@@ -84,20 +97,26 @@ const stepShape = record({
 
 const draft = {
   id: ulid,
-  /** The kind of its job. */
+  /** The kind of the plan's job. */
   kind: text(32),
   subject: text(256),
-  /** JSON: the options that its steps share. Dropped at its end, because checks may hold passwords. */
+  /**
+   * The options that the plan's steps share, as JSON. They are deleted when the plan ends, because checks may contain
+   * passwords.
+   */
   terms: text(PLAN_TERMS_LENGTH_MAX, 0),
-  /** Steps start without a forecast: all at once, unless it is a rebalancing. */
+  /** Whether steps start without a forecast. They then start all at once, except in a rebalancing. */
   isEager: boolean,
-  /** Each step needs all before it. */
+  /** Whether each step depends on all earlier steps. */
   isStrict: boolean,
-  /** It was typed at another site, so hosts with `guestAccess: site` treat its requests as that site's. */
+  /**
+   * Whether the plan was ordered at another site. Hosts with `guestAccess: site` then treat its requests as that
+   * site's.
+   */
   isForeign: boolean,
-  /** The peer that it empties. */
+  /** The peer that the plan drains. */
   drains: optional(text(64)),
-  /** The version of the site's policy that has started it, if no operator has. */
+  /** The version of the site's policy that has started the plan. Absent if an operator has started it. */
   policy: since(PLACEMENT, optional(integer(0, 2 ** 32))),
   steps: list(stepShape, PLAN_STEPS_MAX),
 }
@@ -105,7 +124,7 @@ const draft = {
 export const planDraft = record(draft)
 export const planShape = record({
   ...draft,
-  /** Of the site's log, when the plan entered it. */
+  /** The generation of the site's log when the plan was committed. */
   generation: integer(0, 2 ** 52),
   isCancelled: boolean,
   endedMs: optional(wallMs),
@@ -127,7 +146,10 @@ export type StepChange = RecordOf<typeof stepChange>
 const RANKS = { pending: 0, asked: 1, running: 2, done: 3, failed: 3, cancelled: 3 } as const
 export const isOver = ({ state }: Pick<Step, 'state'>): boolean => RANKS[state] === RANKS.done
 
-/** Without effect unless the step has that job and is in state `from`: an earlier leader may have changed it. */
+/**
+ * Advances a step. Does nothing unless the step has the given job and is in state `from`, because an earlier leader may
+ * have changed it.
+ */
 export function changeStep(plan: Plan, { atMs, from, job, step, to }: StepChange): void {
   const known = plan.steps[step]
   if (known?.state !== from || known.job !== job || isOver(known)) return

@@ -1,4 +1,7 @@
-/** What a site's log keeps for balancing: the versions of its policy, and what its leader advises. The commands are in site-commands/policies.ts. */
+/**
+ * The records for balancing in a site's log: the versions of its policy, and its leader's advice. The commands are in
+ * site-commands/policies.ts.
+ */
 import {
   ADVICE_NOTICES_MAX,
   POLICY_LENGTH_MAX,
@@ -10,10 +13,10 @@ import { wallMs } from './plans.ts'
 
 const versionNumber = integer(0, 2 ** 32)
 export const policyFields = {
-  /** JSON of the keys that were written (node/placement/policy/schema.ts). */
+  /** The keys that the operator has written, as JSON (node/placement/policy/schema.ts). */
   text: text(POLICY_LENGTH_MAX),
   atMs: wallMs,
-  /** Of a rollback: the version whose keys it has. 0 is the default policy. */
+  /** For a rollback, the version whose keys it restores. 0 is the default policy. */
   restores: optional(versionNumber),
 }
 export const policyVersion = record({ version: versionNumber, ...policyFields })
@@ -21,10 +24,10 @@ export const policyVersion = record({ version: versionNumber, ...policyFields })
 const reason = text(REASON_LENGTH_MAX, 0)
 const advisedStep = record({
   kind: text(32),
-  /** The id of a VM or a host, and its name. */
+  /** The id of the VM or host that the step acts on. */
   subject: text(64),
   name: text(64),
-  /** Ids of the hosts of a move. */
+  /** The ids of a move's source and destination hosts. */
   from: optional(text(64)),
   to: optional(text(64)),
   goal: text(32),
@@ -34,15 +37,18 @@ const advisedStep = record({
 })
 
 export const advice = record({
-  /** A digest of its causes, without their figures. The leader replaces the advice only when that changes. */
+  /**
+   * A hash of the problems behind the advice, without their figures. The leader replaces the advice only when this hash
+   * changes.
+   */
   causes: text(64),
   atMs: wallMs,
   steps: list(advisedStep, REBALANCE_STEPS_MAX),
-  /** Why mode `auto` does not start the steps; else empty. */
+  /** The reason why mode `auto` does not start the steps, or an empty string. */
   held: reason,
-  /** What the steps do not mend. */
+  /** The problems that the steps do not fix. */
   notices: list(reason, ADVICE_NOTICES_MAX),
-  /** How the administrator's program has failed; else empty. */
+  /** The failure of the administrator's placement program, or an empty string. */
   fault: reason,
 })
 

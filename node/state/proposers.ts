@@ -9,36 +9,42 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { homeOf, type MeshState } from './mesh.ts'
 import type { SiteState } from './site.ts'
 
-/** What the checking peer knows; its copies may be behind the log. */
+/** The facts that the checking peer has about a proposal. Its copies of the state may be behind the log. */
 export type Proposal<State = unknown> = {
   readonly from: PeerId
-  /** Site of the proposing peer; undefined if it is unknown. */
+  /** The site of the proposing peer, or undefined if it is unknown. */
   readonly site: string | undefined
   readonly isVoter: boolean
   readonly mesh: MeshState
-  /** Of the group that gets the proposal. */
+  /** The state of the group that gets the proposal. */
   readonly state: State
 }
 
 export type Proposer<Command, State = unknown> = {
-  /** A refusal names it. The leader's journal names the peer that sent a command of an `operator`. */
+  /**
+   * The required role, which a refusal names. For a command with the role `operator`, the leader's journal records the
+   * sending peer.
+   */
   readonly role: 'operator' | 'itself' | 'home' | 'host' | 'voter'
   readonly allows: (command: Command, proposal: Proposal<State>) => boolean
 }
 
-/** Any peer of the group, for its operator. */
+/** Allows any peer of the group, acting for its operator. */
 export const OPERATOR: Proposer<unknown> = { role: 'operator', allows: () => true }
 
-/** A peer that may lead the group. */
+/** Allows only a voter, which may be the group's leader. */
 export const VOTER: Proposer<unknown> = { role: 'voter', allows: (_, { isVoter }) => isVoter }
 
-/** The peer that the command names in this field. */
+/** Allows only the peer that the command names in this field. */
 export const itself = <Field extends string>(field: Field): Proposer<Record<NoInfer<Field>, PeerId>> => ({
   role: 'itself',
   allows: (command, { from }) => command[field] === from,
 })
 
-/** The peer that created the token, or the deputy that the command names. The state machine refuses an unknown token. */
+/**
+ * Allows only the peer that created the token, or the deputy that the command names. The state machine refuses an
+ * unknown token.
+ */
 export const ISSUER: Proposer<{ tokenId: string; deputy?: PeerId }> = {
   role: 'itself',
   allows({ deputy, tokenId }, { from, mesh }) {
@@ -47,19 +53,19 @@ export const ISSUER: Proposer<{ tokenId: string; deputy?: PeerId }> = {
   },
 }
 
-/** A peer of the VM's home site. */
+/** Allows only a peer of the VM's home site. */
 export const HOME: Proposer<{ vm: VmId }> = {
   role: 'home',
   allows: ({ vm }, { mesh, site }) => homeOf(mesh, vm).site === site,
 }
 
-/** The host of the VM. If this peer's copy lacks the VM, the state machine decides. */
+/** Allows only the VM's host. If this peer's copy of the state lacks the VM, the state machine decides. */
 export const HOST: Proposer<{ vm: VmId }, SiteState> = {
   role: 'host',
   allows: ({ vm }, { from, state }) => (state.vms[vm]?.host ?? from) === from,
 }
 
-/** `by` is from the row of the command's kind. */
+/** Returns FORBIDDEN if the proposer may not send the command. `by` is the rule from the command's row. */
 export const forbidden = <State>(
   by: Proposer<never, State>,
   command: { readonly kind: string },

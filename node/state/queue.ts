@@ -13,10 +13,10 @@ import { QUEUED_KEPT, QUEUED_LENGTH_MAX, QUEUED_MAX, QUEUED_TEXT_MAX } from '../
 import { boolean, integer, list, type Of, optional, record, text } from '../../protocols/shape.ts'
 
 const wallMs = integer(0, 2 ** 48)
-/** Of `versionOf`; for a VM that a queued command is to create, the id of that command. */
+/** A VM's version from `versionOf`. For a VM that a queued command will create, it is the id of that command. */
 const version = text(26)
 
-/** As the job shows it. */
+/** The failure of a queued command, as its job shows it. */
 export const fault = record({ code: text(64), error: text(QUEUED_TEXT_MAX, 0) })
 export type Fault = Of<typeof fault>
 
@@ -34,13 +34,16 @@ export const queuedFields = {
 export const endFields = { atMs: wallMs, fault: optional(fault) }
 const queued = record({ ...queuedFields, isTaken: boolean, end: optional(record(endFields)) })
 export type Queued = Of<typeof queued>
-/** The open ones are in the order in which they are carried out. */
+/** The mesh's queued commands. The open commands are in the order in which they are carried out. */
 export const queue = list(queued, QUEUED_MAX + QUEUED_KEPT)
 
 export const openIn = (mesh: { readonly queue?: readonly Queued[] | undefined }): Queued[] =>
   (mesh.queue ?? []).filter(({ end }) => end === undefined)
 
-/** What a command of the site carries when it stands for a queued one. */
+/**
+ * The field by which a site's command refers to the queued command that it carries out, with the VM's version that the
+ * operator saw.
+ */
 export const ticket = record({ id: ulid, seen: version })
 export type Ticket = Of<typeof ticket>
 
@@ -50,7 +53,10 @@ const verdict = record({
   fault: optional(fault),
 })
 export type Verdict = Of<typeof verdict>
-/** `kept`: the newest last. `forgotten`: the highest id dropped from `kept`. The site refuses commands with that id or a lower one. */
+/**
+ * A site's results of queued commands. `kept` has the newest last. `forgotten` is the highest id that was dropped from
+ * `kept`; the site refuses commands with that id or a lower id.
+ */
 export const verdicts = record({ kept: list(verdict, QUEUED_KEPT), forgotten: optional(ulid) })
 
 type Site = { readonly verdicts?: Of<typeof verdicts> | undefined }
@@ -59,11 +65,14 @@ type Vm = { readonly id: string; readonly spec: string; readonly wanted: string;
 export const verdictOn = (site: Site, id: string): Verdict | undefined =>
   site.verdicts?.kept.find((each) => each.id === id)
 
-/** A move to another host leaves it as it is. Replicated: never change it. */
+/**
+ * Returns a hash of the VM's record, which a move to another host does not change. The state machine uses it, so never
+ * change this function.
+ */
 export const versionOf = ({ deleting, id, spec, wanted }: Vm): string =>
   hash('sha256', JSON.stringify([id, spec, wanted, deleting])).slice(0, 16)
 
-/** Whether only queued commands have changed the VM since it had that version. */
+/** Whether only queued commands have changed the VM since it had the version `seen`. */
 export function isAsSeen(site: Site, vm: Vm, seen: string): boolean {
   let earlier = versionOf(vm)
   for (const { change } of (site.verdicts?.kept ?? []).toReversed())

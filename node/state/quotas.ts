@@ -1,7 +1,8 @@
 /**
- * Whether a project may grow at a site, as the site's state machine checks it. Frozen like capacity.ts.
+ * The check by the site's state machine that a project stays within its quota. This code is frozen, like capacity.ts.
  *
- * A quota counts the sizes in specs, of stopped VMs and free volumes too, so a start is never refused. Nor is a failover or a recovery: the VM exists.
+ * A quota counts the sizes in specs, including stopped VMs and free volumes, so a start is never refused. Nor is a
+ * failover or a recovery, because the VM already exists.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { FLEETS } from '../../protocols/features.ts'
@@ -13,16 +14,19 @@ import type { VolumeRecord } from './volume-record.ts'
 
 type Sized = {
   readonly spec: string
-  /** By slot. */
+  /** The VM's disks, indexed by slot. */
   readonly disks?: readonly { readonly bytes: number }[]
-  /** Of a VM that is on its way here, in place of `disks`. */
+  /** The total disk size of a VM that is moving here, which has no `disks` yet. */
   readonly diskMiB?: number | undefined
 }
 type Site = Pick<SiteState, 'projects' | 'vms' | 'volumes'> & {
   readonly reservations: Record<string, Sized & { readonly lapsed?: boolean }>
 }
 
-/** `next` takes the place of what the site has under its id. Only what grows is compared, so a project above its quota can shrink. */
+/**
+ * Returns a failure if `next`, in place of the site's VM with its id, would exceed the project's quota. Only resources
+ * that grow are checked, so a project above its quota can shrink.
+ */
 export function overQuota(
   state: Site,
   next: Sized & { readonly id: string; readonly name: string },
@@ -50,7 +54,7 @@ export function overQuota(
   return undefined
 }
 
-/** The project's VMs at the site, and those that have room reserved, by id. */
+/** Returns the project's VMs at the site, and its VMs with a reservation there, by id. */
 export function membersOf({ reservations, vms }: Site, project: string): Map<string, Sized> {
   const arriving = Object.entries(reservations).filter(([, { lapsed }]) => lapsed !== true)
   return new Map<string, Sized>(
@@ -67,10 +71,13 @@ export function totalOf(vms: readonly Sized[]): Resources {
   return total
 }
 
-/** No shape has checked `slot` and `source`. */
+/**
+ * A disk in a stored spec. The validation of log entries does not cover `slot` and `source`, so their values may be
+ * anything.
+ */
 type Disk = { sizeMiB?: number; slot?: unknown; source?: { bytes?: unknown } | null }
 
-/** A disk without a size is as large as its image. */
+/** Returns the resources with which a VM counts against a quota. A disk without a size is as large as its image. */
 export function sizeOf(vm: Sized): Resources {
   const { cpus, disks, memoryMiB } = agreedSpec(vm)
   const leavingMiB = volumesOf(vm).reduce((sum, { isRemoved, sizeMiB }) => sum + (isRemoved ? sizeMiB : 0), 0)
@@ -81,6 +88,9 @@ export function sizeOf(vm: Sized): Resources {
   return { cpus, memoryMiB, diskMiB: Math.max(diskMiB + leavingMiB, vm.diskMiB ?? 0) }
 }
 
-/** What a reservation needs besides the spec. A log without projects may have older peers, which would refuse the field. */
+/**
+ * Returns the disk size that a reservation needs besides the spec. It is omitted if the log has no projects, because
+ * older peers would refuse the field.
+ */
 export const withDiskSize = (log: Pick<Site, 'projects'>, vm: Sized): { diskMiB?: number } =>
   log.projects === undefined ? {} : { diskMiB: sizeOf(vm).diskMiB }

@@ -1,6 +1,6 @@
 /**
- * What a group has to learn again after `raft recover` (design.md, section 3, Loss). Its log may lack the newest entries:
- * VMs that were placed, moves that were taken. No lost entry ends a grant:
+ * Tracks what a group has to learn again after `raft recover` (design.md, section 3, Loss). Its log may lack the newest
+ * entries: VMs that were placed, moves that were taken. No lost entry ends a grant:
  *
  *   recovered ──every known host is unheard──▶ each host presents its grants, and then reports that these were all
  *             ──▶ heard; for each VM the highest epoch wins. A host that stays silent keeps the VMs that the log gives it
@@ -39,7 +39,7 @@ const recoveryShape = record({
 })
 export type Recovery = Of<typeof recoveryShape>
 
-/** Absent in a group that was never recovered. */
+/** The field with a group's last recovery. It is absent in a group that was never recovered. */
 export const recovery = optional(recoveryShape)
 
 export type Recovering = { readonly recovery?: Recovery | undefined }
@@ -47,8 +47,8 @@ export type Recovering = { readonly recovery?: Recovery | undefined }
 export const generationOf = ({ recovery: found }: Recovering): number => found?.generation ?? 0
 
 /**
- * Stand for hosts that joined after the state from which the generation was started, when that was a backup or a saved
- * file. Their number is unknown, so these entries are never removed.
+ * Placeholders in `unheard` for hosts that joined after the backup or saved file from which the generation was started.
+ * The number of those hosts is unknown, so these entries are never removed.
  */
 const UNKNOWN_HOSTS = { backup: '*', file: '**' } as const
 export const isUnknownHost = (host: PeerId): boolean => host.startsWith(UNKNOWN_HOSTS.backup)
@@ -57,33 +57,34 @@ export const isUnknownHost = (host: PeerId): boolean => host.startsWith(UNKNOWN_
 export const isFromBackup = ({ recovery: found }: Recovering, member: string): boolean =>
   found?.by === member && found.unheard[UNKNOWN_HOSTS.backup] === true
 
-/** Hosts that have not presented all their grants; empty in a group that was never recovered. */
+/** Returns the hosts that have not presented all their grants. The list is empty in a group that was never recovered. */
 export const silentIn = ({ recovery: found }: Recovering): PeerId[] => Object.keys(found?.unheard ?? {})
 
 /** Whether a host has not presented all its grants. */
 export const isUnheard = ({ recovery: found }: Recovering, host: PeerId): boolean =>
   found?.unheard[host] === true
 
-/** A host has presented all its grants in this generation. */
+/** Records that a host has presented all its grants in the generation `in_`. */
 export function heard({ recovery: found }: Recovering, host: PeerId, in_: number): undefined {
   if (found?.generation === in_) delete found.unheard[host]
 }
 
 /**
- * Fields of a cancel. The generation in which the move can have been taken, as its source knows; absent or 0: unknown.
+ * The fields of a move's cancel. `begun` is the generation in which the move may have been taken, as far as its source
+ * knows. It is absent or 0 if unknown.
  */
 export const begun = {
   begun: optional(generation),
   /**
-   * In that generation only. Without this field any number from the current generation on counts, which may be a
-   * rival's.
+   * Whether `begun` must equal the current generation for the cancel to be safe. Without this field any higher number
+   * counts too, although it may be a rival's.
    */
   only: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
 }
 
 /**
- * These fields for a group of that level. Members of an older version compare numbers, so they get no generation but
- * their own: a rival's number may be higher.
+ * Returns the fields `begun` and `only` for a group of the given feature level. Members of an older release compare the
+ * numbers, and a rival's number may be higher, so they get either their own generation or 0.
  */
 export const onlyIn = (
   { generation: current, level }: { readonly generation: number; readonly level: number },
@@ -93,7 +94,7 @@ export const onlyIn = (
     ? { begun: begunIn, only: true }
     : { begun: begunIn === current ? begunIn : 0 }
 
-/** Whether the move may have been taken. `host`: its destination, if anybody still knows it. */
+/** Whether a lost log entry may have taken the move. `host` is the move's destination, if it is still known. */
 export function isUncertain(
   state: Recovering,
   { begun: of = 0, only = false }: { readonly begun?: number; readonly only?: boolean },
@@ -105,9 +106,10 @@ export function isUncertain(
 }
 
 /**
- * The record of a new generation: every known host has to present its grants, and so has every host that had not done
- * so in the generation `before`. `by`: the member that starts it. `over`: another generation that it replaces
- * (generations.ts). `from`: it starts from a state of any age, and hosts may have joined since.
+ * Returns the record of a new generation. Every known host must present its grants, and so must every host that had not
+ * done so in the generation `before`. `by` is the member that starts the generation, and `over` is another generation
+ * that it replaces (generations.ts). `from` is set if it starts from a backup or file of any age, so that unknown hosts
+ * may have joined since.
  */
 export const recovered = (
   next: number,

@@ -1,4 +1,4 @@
-/** Which peers may hold the replicas that a rule names. Pure. */
+/** Finds the peers that may hold the replicas that a protection rule names. The functions are pure. */
 import { createHash } from 'node:crypto'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -10,10 +10,17 @@ import { isWitness, type SiteState } from './site.ts'
 import { hasRole } from './site-rights.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 
-/** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. `hosts`: of its site, for its witnesses. */
+/**
+ * The location of a VM. `host` is absent for a site's rule, and for a VM that is not placed yet. `hosts` are the site's
+ * hosts, which tell its witnesses apart.
+ */
 type Place = { readonly site: string; readonly host?: PeerId; readonly hosts?: SiteState['hosts'] }
 
-/** @param target A site, `site/peer`, or a peer; one of the VM's site goes first. Never the VM's host. */
+/**
+ * Returns the peers that may hold a replica for a rule's target. The VM's host is never among them.
+ *
+ * @param target A site, `site/peer`, or a peer's name. A peer of that name in the VM's site takes precedence.
+ */
 export function holdersFor(mesh: MeshState, target: string, { host, hosts, site }: Place): Outcome<PeerId[]> {
   const fullName = (peer: PeerId): string =>
     `${mesh.sites[mesh.peers[peer]?.site ?? '']?.name}/${mesh.peers[peer]?.name}`
@@ -44,8 +51,9 @@ export function holdersFor(mesh: MeshState, target: string, { host, hosts, site 
 }
 
 /**
- * What a rule asks of points and their replicas. With `rpo: 0` a replica in the VM's own site names its standby, which needs no points:
- * it gets those that `every` asks for, and causes no others.
+ * Returns the part of a protection rule that concerns recovery points and their replicas. With `rpo: 0`, a replica in
+ * the VM's own site names the standby, which needs no points. The standby gets the points that `every` asks for, and
+ * causes no further points.
  */
 export function pointRuleOf(
   mesh: MeshState,
@@ -64,7 +72,7 @@ export function pointRuleOf(
   }
   const remote = replicas.filter((target) => !isNear(target))
   if (rest.every === undefined) return { ...rest, replicas: remote, rpo: remoteRpo }
-  // After a failover the rule names the VM's own host.
+  // After a failover the rule names the VM's own host, so the present standby gets the replica instead.
   const instead = standby === undefined ? [] : [`${mesh.sites[site]?.name}/${mesh.peers[standby]?.name}`]
   const near = replicas
     .filter(isNear)
@@ -74,13 +82,19 @@ export function pointRuleOf(
   return { ...rest, replicas: [...near, ...remote], rpo }
 }
 
-/** The same order on every peer, and another one for each VM, so that the replicas of many VMs spread over a site. */
+/**
+ * Orders peers for a VM's replicas. The order is the same on every peer but differs between VMs, so that the replicas
+ * of many VMs spread over a site.
+ */
 export function inOrderFor(vm: VmId, peers: readonly PeerId[]): PeerId[] {
   const rank = (peer: PeerId): string => createHash('sha256').update(`${vm} ${peer}`).digest('hex')
   return peers.toSorted((a, b) => compare(rank(a), rank(b)))
 }
 
-/** Why a new rule is refused. A name that the rule had before may be of a peer that has left since. */
+/**
+ * Returns why a new protection rule is refused. Targets that the rule had before are not checked, because they may name
+ * a peer that has left since.
+ */
 export function whyNoReplicas(
   mesh: MeshState,
   place: Place,

@@ -1,24 +1,30 @@
-/** What an operator at another machine may do: a role, in the whole mesh or only in a project, at a site, or both. */
+/**
+ * The rights of a remote operator: a role, which applies in the whole mesh, or is limited to a project, a site, or
+ * both.
+ */
 import { FLEETS } from '../../protocols/features.ts'
 import { name } from '../../protocols/ids.ts'
 import { type Of, oneOf, optional, record, since } from '../../protocols/shape.ts'
 
-/** Each may do all that those before it may. */
+/** The roles. Each role may do everything that the roles before it may. */
 export const ROLES = ['viewer', 'operator', 'admin'] as const
 
 const shape = record({ role: oneOf(...ROLES), project: optional(name), site: optional(name) })
 export type Rights = Of<typeof shape>
-/** Absent: ALL_RIGHTS. */
+/** The field with an operator's rights. If it is absent, the operator has ALL_RIGHTS. */
 export const rights = since(FLEETS, optional(shape))
 export const ALL_RIGHTS: Rights = { role: 'admin' }
 
-/** By names. Absent: all projects, all sites. */
+/** The names of a project and a site. An absent name means all projects, or all sites. */
 export type Scope = { readonly project?: string | undefined; readonly site?: string | undefined }
 
 export const covers = (own: Scope, { project, site }: Scope): boolean =>
   (own.project ?? project) === project && (own.site ?? site) === site
 
-/** The field of a command. Older peers know only operators with all rights, so those have none. */
+/**
+ * Returns the field `rights` for a command. It is omitted for an operator with all rights, the only kind that older
+ * peers know.
+ */
 export const withRights = (given = ALL_RIGHTS): { rights?: Rights } =>
   given.role === 'admin' && covers(given, {}) ? {} : { rights: given }
 

@@ -1,4 +1,7 @@
-/** What the logs keep for sites that name signers: the mesh's has their keys, and a site's the hosts and VMs that it lets in. */
+/**
+ * The records for sites that name signers. The mesh's log has the signers' keys, and a site's log has the hosts and VMs
+ * that the site lets in.
+ */
 import { FLEETS, SITE_RIGHTS } from '../../protocols/features.ts'
 import { siteId } from '../../protocols/ids.ts'
 import { SIGNERS_MAX, SITE_VMS_MAX } from '../../protocols/limits.ts'
@@ -6,26 +9,26 @@ import { boolean, dictionary, integer, list, optional, record, since, text } fro
 import { signerKey } from '../../protocols/signatures.ts'
 import { admittedOf } from './mesh-index.ts'
 
-/** As a peer has published them. The peer itself goes by its configuration alone. */
+/** The signers' keys as a peer has published them. The peer itself trusts only its configuration. */
 export const signers = since(FLEETS, optional(list(signerKey, SIGNERS_MAX)))
 
 const wallMs = integer(0, 2 ** 48)
 
-/** Keys that a peer has named before, the oldest first. Until that time they can remove it. */
+/** The keys that a peer has named earlier, the oldest first. Until `untilMs`, they can still sign the peer's removal. */
 export const formerSigners = since(
   SITE_RIGHTS,
   optional(record({ keys: list(signerKey, SIGNERS_MAX), untilMs: wallMs })),
 )
 
-/** Of a lost site: a signer lets the site `to` recover its VMs. */
+/** The record by which a signer of a lost site lets the site `to` recover its VMs. */
 export const givenUpFields = { to: siteId, untilMs: wallMs }
 
 export const invitationFields = {
   untilMs: wallMs,
-  /** The digest of the checks that the VM's source may run in its guest. */
+  /** The hash of the checks that the source of the VM's move may run in its guest. */
   checks: optional(text(64)),
 }
-/** By the id of a peer or of a VM. */
+/** The site's invitations, by the id of the invited peer or VM. */
 export const invitations = since(
   FLEETS,
   optional(dictionary(record({ ...invitationFields, isUsed: optional(boolean) }), SITE_VMS_MAX)),
@@ -35,7 +38,7 @@ type Peers = Readonly<
   Record<string, { readonly id: string; readonly site: string; readonly signers?: readonly string[] }>
 >
 
-/** The keys that any host of the site names. */
+/** Returns the signers' keys that any host of the site names. */
 export const signersOf = ({ peers }: { readonly peers: Peers }, site: string): string[] => [
   ...new Set(admittedOf(peers, site).flatMap(({ peer }) => peers[peer]?.signers ?? [])),
 ]

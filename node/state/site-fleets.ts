@@ -1,6 +1,7 @@
 /**
- * What a site's log keeps of a fleet: all that its leader needs while the site is cut off. The leader decides (node/features/fleets/rules/site-steps.ts);
- * the state machine only checks that nothing has changed since.
+ * The record of a fleet in a site's log, with everything that the site's leader needs while the site is cut off. The
+ * leader decides (node/features/fleets/rules/site-steps.ts); the state machine only checks that nothing has changed
+ * since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
@@ -32,12 +33,12 @@ const digest = text(64, 0)
 const json = text(2 * SPEC_BYTES_MAX)
 const timeMs = integer(0, 2 ** 52)
 
-/** What a revision has made of one VM. */
+/** An edition is a revision as it applies to one VM. */
 const edition = record({
   revision: revisionNumber,
   digest,
   userDataDigest: digest,
-  /** Its spec without the changes of the site. */
+  /** The VM's spec from the revision, without the site's local changes. */
   base: json,
   replace: list(integer(0, DISKS_MAX - 1), DISKS_MAX),
   checks: list(text(CHECK_LENGTH_MAX), 2 * CHECKS_MAX),
@@ -51,19 +52,31 @@ export const member = record({
   vm: vmId,
   phase: oneOf('creating', 'checking', 'baking', 'done', 'returning', 'stuck', 'released'),
   has: edition,
-  /** The way back: the last edition that was not in doubt, with its last spec, and its disks if they were replaced. The snapshot of `renewal` has newer ones. */
+  /**
+   * The rollback target: the last edition that was not in doubt, its last spec, and its disks if they were replaced.
+   * The snapshot that the disk update `renewal` made has a newer state of those disks.
+   */
   before: optional(record({ had: edition, spec: json, disks: diskState, renewal: text(26, 0) })),
-  /** Slot and image of its system disks, present and past. No disk of another image is replaced. */
+  /** The slots and images of the VM's present and past system disks. A disk from any other image is never replaced. */
   systems: list(text(64, 0), SYSTEM_IMAGES_KEPT),
-  /** The changes of the site that updates have met (node/features/fleets/rules/local-changes.ts). */
+  /** The site's local changes that updates have encountered (node/features/fleets/rules/local-changes.ts). */
   noted: json,
-  /** Whether it was to run when the fleet last touched it, and the VM's `askedMs` then. What an operator has asked since wins. */
+  /**
+   * Whether the VM was meant to run when the fleet last changed it, and its `askedMs` at that time. A later request of
+   * an operator wins.
+   */
   power: record({ runs: boolean, askedMs: timeMs }),
-  /** The count does not need it. */
+  /** Whether the VM is surplus to the fleet's `count`. */
   isSpare: boolean,
-  /** For how long its checks have failed in this phase of this edition. A new leader counts on from here. */
+  /**
+   * The total time for which the VM's checks have failed in this phase of this edition. A new leader continues the
+   * count.
+   */
   failingMs: since(TRANSITIONS, optional(timeMs)),
-  /** Its VM has got other disks, which the leader has yet to compare with `has`. `was`: its spec before. */
+  /**
+   * Set when the VM has got other disks, which the leader has yet to compare with `has`. `was` is the VM's earlier
+   * spec.
+   */
   replaced: since(
     TRANSITIONS,
     optional(record({ isRestore: boolean, was: optional(json), revision: optional(diskRevision) })),
@@ -72,7 +85,10 @@ export const member = record({
 export type Member = Of<typeof member>
 
 export const head = record({
-  /** `isProven`: it is stable. `isPruned`: `terms` are the last that the site had. */
+  /**
+   * The revision that the site is to run. `isProven` means that it is stable. With `isPruned`, the revision has dropped
+   * this site, and `terms` are the last settings that the site had.
+   */
   target: optional(
     record({
       revision: revisionNumber,
@@ -82,10 +98,10 @@ export const head = record({
       terms: optional(json),
     }),
   ),
-  /** The newest stable revision that was its target. It takes no earlier one. */
+  /** The newest stable revision that was the site's target. The site accepts no earlier revision. */
   floor: revisionNumber,
   isHeld: boolean,
-  /** So many VMs are to run. */
+  /** The number of the fleet's VMs that are to run at this site. */
   count: integer(0, FLEET_COUNT_MAX),
   failed: optional(record({ revision: revisionNumber, digest, why: text(300, 0) })),
   report: optional(fleetReport),
@@ -95,12 +111,12 @@ export type Head = Of<typeof head>
 export const fleetVersion = integer(0, 2 ** 48)
 const siteFleet = record({ name, version: fleetVersion, head, members: list(member, FLEET_COUNT_MAX) })
 export type SiteFleet = Of<typeof siteFleet>
-/** By name. */
+/** The site's fleets, by name. */
 export const siteFleets = dictionary(siteFleet, FLEETS_MAX)
 
 type WithFleets = { readonly fleets?: Readonly<Record<string, SiteFleet>> | undefined }
 
-/** One that the site does not have yet has version 0. */
+/** Returns the site's record of a fleet, or an empty record with version 0 if it has none yet. */
 export const fleetAt = ({ fleets = {} }: WithFleets, called: string): SiteFleet =>
   (Object.hasOwn(fleets, called) ? fleets[called] : undefined) ?? {
     name: called,

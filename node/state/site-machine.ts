@@ -48,7 +48,7 @@ const rows = {
 
 export type SiteCommand = CommandOf<typeof rows>
 
-/** The answer is the VM's epoch where the command gives one. */
+/** The site's state machine. A command that gives a VM an epoch answers with that epoch. */
 export const SITE = machineOf<SiteState, SiteCommand, Epoch | undefined>('site command', {
   empty: emptySite,
   state: siteState,
@@ -56,7 +56,7 @@ export const SITE = machineOf<SiteState, SiteCommand, Epoch | undefined>('site c
 })
 export const { apply: applySite, command: siteCommand } = SITE
 
-/** `siteId`: the site of the group. */
+/** Returns why a peer may not propose a command to the group of the site `siteId`. */
 export function refusesSiteProposal(
   command: SiteCommand,
   siteId: string | undefined,

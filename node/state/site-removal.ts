@@ -1,7 +1,7 @@
 /**
- * When a site can be removed: it has no peers, and no VM is known to be there. `force` gives up VMs on hosts that were removed.
- * Such a host keeps its disks and grants. If it joins again, it brings its site back under the old id, so that its VMs have
- * their home again.
+ * Decides whether a site can be removed. It can if it has no peers, and no VM is known to be there. `force` gives up
+ * VMs on hosts that were removed. Such a host keeps its disks and grants. If it joins again, it brings its site back
+ * under the old id, so that its VMs have their home again.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
@@ -10,10 +10,10 @@ import { homeOf, type MeshState } from './mesh.ts'
 import { isUnheard } from './recovery.ts'
 import { reasonAt } from './refusals.ts'
 
-/** Names in a refusal, which the group keeps. */
+/** The most names in each list of a refusal. The lists are bounded because the group stores the refusal. */
 const NAMED_MAX = 32
 
-/** Undefined if the site can be removed. */
+/** Returns why the site cannot be removed, or undefined if it can. */
 export function refusesSiteRemoval(state: MeshState, id: string, force = false): Failure | undefined {
   const site = state.sites[id]
   if (site === undefined) return { code: 'NOT_FOUND', what: 'site', name: id }
@@ -31,7 +31,10 @@ export function refusesSiteRemoval(state: MeshState, id: string, force = false):
   return isEmpty ? undefined : { code: 'SITE_IN_USE', site: site.name, members, holders, vms }
 }
 
-/** No peer of a removed site is left to cancel its moves, and their destinations would keep the names and the room reserved. */
+/**
+ * Cancels the open moves from a removed site. No peer of that site is left to do so, and the destinations would keep
+ * their reservations.
+ */
 export function cancelMovesFrom(state: MeshState, site: string): void {
   for (const move of Object.values(state.moves)) {
     // After a recovery the destination may yet prove that it has taken the VM.
@@ -46,7 +49,7 @@ const namesOf = (all: readonly { readonly name: string }[]): string[] =>
     .toSorted()
     .slice(0, NAMED_MAX)
 
-/** The site of a removed peer with VMs, if that site was removed, too. */
+/** Returns the site of a removed peer that still has VMs, if that site was removed too. */
 export function removedSiteOf({ removed, sites }: MeshState, peer: PeerId): string | undefined {
   const known = removed?.[peer]
   return known !== undefined && known.orphans > 0 && sites[known.site] === undefined ? known.site : undefined

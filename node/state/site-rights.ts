@@ -1,6 +1,6 @@
 /**
- * What the hosts of a site may do at others (docs/guides/access.md). A site without `limits` is *trusted*: it is an admin of the mesh.
- * A *limited* one is an admin of itself, and has what it was granted.
+ * The rights of a site's hosts at other sites (docs/guides/access.md). A site without `limits` is *trusted*: it is an
+ * admin of the mesh. A *limited* site is an admin of itself, and has only the further rights that it was granted.
  */
 import { SITE_RIGHTS } from '../../protocols/features.ts'
 import { name, type PeerId, ulid } from '../../protocols/ids.ts'
@@ -10,9 +10,9 @@ import { derived } from './mesh-index.ts'
 import { ALL_RIGHTS, type Rights, ROLES } from './rights.ts'
 
 const shape = record({
-  /** Its roles at other sites, by their names. */
+  /** The limited site's roles at other sites, which are given by name. */
   grants: list(record({ role: oneOf(...ROLES), site: name }), SITE_GRANTS_MAX),
-  /** Those that its VMs may be on. */
+  /** The networks that the limited site's VMs may be on. */
   networks: list(ulid, NETWORKS_MAX),
 })
 export type Limits = Of<typeof shape>
@@ -32,18 +32,24 @@ export const hasLimitedSites = derived((sites: Mesh['sites']): boolean =>
   Object.values(sites).some((site) => site.limits !== undefined),
 )
 
-/** A peer that the log lacks is trusted only where all are. */
+/** Whether a peer's site is trusted. An unknown peer is trusted only if the mesh has no limited site. */
 export function isTrusted(mesh: Mesh, peer: PeerId): boolean {
   const site = mesh.peers[peer]?.site
   return site === undefined ? !hasLimitedSites(mesh.sites) : !isLimited(mesh, site)
 }
 
-/** The same objects for as long as the site's record is. Its own come last. */
+/**
+ * Returns a site's rights, with its rights over itself last. The result is cached as long as the site's record is the
+ * same object.
+ */
 export const rightsOfSite = derived((site: Site): readonly Rights[] =>
   site.limits === undefined ? [ALL_RIGHTS] : [...site.limits.grants, { role: 'admin', site: site.name }],
 )
 
-/** Whether the hosts of `site` have this role at another. Both by id; without `at`, in the whole mesh. */
+/**
+ * Whether the hosts of `site` have the role at the site `at`, or in the whole mesh if `at` is absent. Both sites are
+ * given by id.
+ */
 export function hasRole(
   { sites }: Pick<Mesh, 'sites'>,
   site: string,

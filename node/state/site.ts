@@ -1,6 +1,7 @@
 /**
  * The replicated state of a site's group: the capacity of its hosts, its VMs with spec, wanted state and placement,
- * names of images, and room that is reserved for VMs on their way here (design.md, section 3). Its commands are in site-commands/.
+ * names of images, and reservations for VMs that are moving here (design.md, section 3). Its commands are in
+ * site-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
 import { invitations } from './signers.ts'
@@ -78,13 +79,13 @@ export const hostFields = {
   diskBytes: integer(0, 2 ** 52),
   driver: text(16),
   labels: dictionary(text(63, 0), 32),
-  /** Addresses by name (devices.ts). */
+  /** The addresses of the host's devices, by their names (devices.ts). */
   devices: since(RUNTIMES, optional(dictionary(text(DEVICE_TEXT_MAX), HOST_DEVICES_MAX, name))),
 }
 
 /**
- * Names that publishers give to images, such as ubuntu-24.04. Members of an earlier level know only names that could be
- * host names.
+ * Accepts image names as publishers write them, such as ubuntu-24.04. Members at an earlier feature level accept only
+ * names that could be host names.
  */
 const anyImageName = matching(
   new RegExp(`^[a-z0-9]([a-z0-9._-]{0,${NAME_LENGTH_MAX - 2}}[a-z0-9])?$`),
@@ -97,9 +98,12 @@ export const imageVersion = {
   image: imageId,
   bytes: integer(0, IMAGE_BYTES_MAX),
   dataBytes: integer(0, IMAGE_BYTES_MAX),
-  /** A peer has made its file system, from the image of a container or a root file system. No caller can set it. */
+  /**
+   * Set if a peer has built the image's file system itself, from a container image or a root file system. No caller can
+   * set this field.
+   */
   container: since(RUNTIMES, optional(containerImage)),
-  /** It is a disk of an imported VM of this project, and is shared with no other. */
+  /** Set if the image is a disk of an imported VM of this project. Such an image is not shared with other projects. */
   project: since(SITE_RIGHTS, optional(name)),
 }
 
@@ -110,9 +114,12 @@ const moveShape = record({
   named,
   /** This group's generation when the move started. */
   generation: since(MOVES_ACROSS_RECOVERIES, optional(generation)),
-  /** When the move started: if it was taken, the VM has left without a state that was asked later. */
+  /**
+   * The time at which the move started. If the move is taken, the VM leaves without any power state that was requested
+   * later.
+   */
   markedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
-  /** The spec that the VM gets when it is taken. */
+  /** The spec that the VM gets when the move is taken. */
   spec: since(CHANGED_SPECS, optional(spec)),
 })
 const vmShape = record(
@@ -122,7 +129,7 @@ const vmShape = record(
     spec,
     disks,
     wanted,
-    /** The next stop may kill the guest. */
+    /** Whether the next stop may kill the guest. */
     kill: boolean,
     host: peerId,
     epoch,
@@ -132,18 +139,21 @@ const vmShape = record(
     ended: optional(
       record({ m: ulid, how: oneOf('taken', 'cancelled'), why: text(300, 0), unsafe: optional(boolean) }),
     ),
-    /** Its newest moves inside the site that were cancelled, with their destinations. */
+    /** The VM's newest cancelled moves inside the site, with their destinations. */
     failedMoves: since(PLACEMENT, optional(list(record({ m: ulid, host: peerId }), FAILED_MOVES_KEPT))),
-    /** When `wanted` was last asked. */
+    /** The time of the last request that set `wanted`, by the replicated clock. */
     wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
-    /** When an operator last asked for it, by the clock of that peer. It only grows. */
+    /**
+     * The time of an operator's last start or stop, by the clock of the peer that received the command. It never
+     * decreases.
+     */
     askedMs: since(PAIRS, optional(agreedMs)),
-    /** The newest move whose earlier home has reported the state that was asked there. */
+    /** The newest move for which a power state that was requested at the VM's earlier home has been handled here. */
     settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
     origin: since(POINTS, optional(origin)),
-    /** Read it with pairs.ts. */
+    /** The state of the VM's synchronous copy and its standby. Read it with pair-status.ts. */
     pair: since(PAIRS, optional(pair)),
-    /** Devices that have left its spec, and that its guest may still have. */
+    /** The devices that were removed from the VM's spec, but that its guest may still have. */
     releasing: since(RUNTIMES, optional(list(name, HOST_DEVICES_MAX))),
   }),
 )
@@ -154,18 +164,18 @@ export const reservationFields = {
   spec,
   host: peerId,
   epoch,
-  /** For its project's quota: a spec need not have the sizes of its disks. */
+  /** The size of the VM's disks, for its project's quota. A spec need not state the sizes of its disks. */
   diskMiB: since(FLEETS, optional(integer(0, 2 ** 52))),
 }
 const reservationShape = record({
   ...reservationFields,
-  /** Only the name is still reserved. */
+  /** Whether the capacity was freed, so that only the name is still reserved. */
   lapsed: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
 })
 const imageShape = record({
   name: imageName,
   ...imageVersion,
-  /** What the name stood for before, the newest first. */
+  /** The images that the name referred to earlier, the newest first. */
   older: since(IMAGE_VERSIONS, optional(list(record(imageVersion), IMAGE_VERSIONS_MAX))),
 })
 
@@ -176,8 +186,9 @@ const stateShape = record({
   reservations: dictionary(reservationShape, SITE_VMS_MAX),
   recovery,
   /**
-   * VMs that were deleted here, oldest first. None of them may return. `name`: of one that its host did not delete. Its epoch is
-   * higher than that of the host's grant, so the host ends it when it returns.
+   * The VMs that were deleted here, the oldest first. None of them may return. `name` is set for a VM that was deleted
+   * by force, without its host. That tombstone's epoch is higher than the host's grant, so the host stops the VM when
+   * it returns.
    */
   tombstones: optional(
     list(record({ vm: vmId, epoch, name: since(FORCED_DELETIONS, optional(name)) }), TOMBSTONES_MAX),
@@ -189,22 +200,25 @@ const stateShape = record({
   invitations,
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
-  /** By host, from its first `host-label` on: the labels of its configuration. Those in `hosts` count. */
+  /**
+   * The labels in each host's configuration, recorded from the host's first `host-label` on. The effective labels are
+   * in `hosts`.
+   */
   configuredLabels: since(PLACEMENT, optional(dictionary(hostFields.labels, SITE_PEERS_MAX))),
   /** VMs that drains took from their hosts, the oldest first (drained.ts). */
   drained: since(
     PLACEMENT,
     optional(list(record({ vm: vmId, name, from: peerId, at: peerId }), SITE_VMS_MAX)),
   ),
-  /** The rule for VMs whose spec has none. */
+  /** The protection rule for VMs whose spec has none. */
   protect: since(POINTS, optional(protectionText)),
-  /** Of hosts that sleep, or have slept. */
+  /** The sleep records of the hosts that sleep or have slept. */
   sleep: since(PLACEMENT, optional(dictionary(sleepRecord, SITE_PEERS_MAX))),
-  /** The newest last. Read it with `policyOf`. */
+  /** The versions of the site's policy, the newest last. Read the policy with `policyOf`. */
   policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
   verdicts: since(FLEETS, optional(verdicts)),
   advice: since(PLACEMENT, optional(advice)),
-  /** A copy of the mesh's. */
+  /** A copy of the mesh's projects and their quotas. */
   projects: since(FLEETS, optional(projects)),
   pool: since(NETWORKS, optional(pool)),
   fleets: since(FLEETS, optional(siteFleets)),
@@ -218,16 +232,19 @@ export const siteState = codec('site state', stateShape, STATE_BYTES_MAX)
 
 export const emptySite = (): SiteState => ({ hosts: {}, vms: {}, images: {}, reservations: {} })
 
-/** A witness on the LAN is a host that offers nothing, which is what peers of every version see in it. */
+/**
+ * Whether a host is a witness on the site's LAN. A witness is recorded as a host without CPUs and memory, which peers
+ * of every release understand.
+ */
 export const isWitness = (
   capacity: { readonly cpus: number; readonly memoryMiB: number } | undefined,
 ): boolean => capacity?.cpus === 0 && capacity.memoryMiB === 0
 
-/** Each host looks up all its VMs every second, so there is an index. */
+/** An index of the tombstones, because each host looks up all its VMs every second. */
 const epochsByVm = derived(
   (all: NonNullable<SiteState['tombstones']>) => new Map(all.map((each) => [each.vm, each.epoch])),
 )
 
-/** The epoch under which a VM was deleted here. */
+/** Returns the epoch under which a VM was deleted at this site, if it was. */
 export const deletedUnder = ({ tombstones }: SiteState, vm: string): Epoch | undefined =>
   tombstones && epochsByVm(tombstones).get(vm)

@@ -10,15 +10,15 @@ import { dictionary, integer, list, type Of, optional, record, text } from '../.
 
 export const spareFields = {
   host: peerId,
-  /** Of the host, for the spare. */
+  /** The labels of the dead host, which the spare inherits. */
   labels: dictionary(text(63, 0), LABELS_MAX),
-  /** How many VMs it has. */
+  /** The number of the dead host's VMs. */
   vms: integer(0, 2 ** 20),
-  /** Those of which nothing is left, and which their fleets make again. The operator has agreed to that. */
+  /** The VMs of which no data is left, and which their fleets will recreate. The operator has agreed to that. */
   anew: list(vmId, FLEETS_MAX * FLEET_COUNT_MAX),
 }
 
-/** `id`: of its token. `peer`: the spare, once it has joined. */
+/** The record of a replacement. `id` is the id of its token, and `peer` is the spare, once it has joined. */
 const spare = record({ id: ulid, ...spareFields, peer: optional(peerId) })
 export type Spare = Of<typeof spare>
 export const spares = dictionary(spare, SPARES_MAX)

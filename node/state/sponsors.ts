@@ -1,14 +1,14 @@
-/** Who has admitted whom, for the removal of a stolen peer. Pure. */
+/** Traces which peer or operator has admitted which, for the removal of a stolen peer. The functions are pure. */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { MeshState } from './mesh.ts'
 
-/** The peer or the operator that has asked for a token. */
+/** Returns the peer or the operator that has asked for a token. */
 export const sponsorOf = ({ issuer, sponsor }: { issuer: PeerId; sponsor?: PeerId }): PeerId =>
   sponsor ?? issuer
 
 /**
- * The peer, and the peers and operators that it has admitted since then, directly or not. Of a peer that joined before the log recorded
- * this, only a token that is still listed tells.
+ * Returns the peer `first`, and the peers and operators that it has admitted since `sinceMs`, directly or indirectly. A
+ * peer that joined before the log recorded admissions is found only if its token is still listed.
  */
 export function withAdmitted(
   { operators = {}, peers, tokens }: MeshState,

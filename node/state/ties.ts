@@ -1,8 +1,9 @@
 /**
- * Whether a place suits the `apart` and `together` rules of a VM. Placement asks this first, and the state machines again, so that two
- * proposals at the same moment break no rule. A site's log has the groups by host and by label, the mesh's log those by site.
+ * Checks whether a place (a host, a label value or a site) satisfies a VM's `apart` and `together` rules. Placement
+ * checks this first, and the state machines check it again, so that two concurrent proposals break no rule. A site's
+ * log has the groups by host and by label, and the mesh's log has the groups by site.
  *
- * Frozen like capacity.ts: a change needs a feature level.
+ * This code is frozen, like capacity.ts: a change needs a feature level.
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PLACEMENT } from '../../protocols/features.ts'
@@ -15,7 +16,10 @@ import { homeOf, type MeshState } from './mesh.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec, tieTerms } from './vm-spec.ts'
 
-/** `at`: its place. `to`: the place to which it is moving. */
+/**
+ * A VM in a placement group. `at` is its host, label value or site, depending on the tie, and `to` is where it is
+ * moving.
+ */
 export type Member = {
   readonly id: VmId
   readonly name: string
@@ -23,22 +27,26 @@ export type Member = {
   readonly at: string
   readonly to: string | undefined
 }
-/** By `nameOfTie`. */
+/** The members of each placement group, keyed by `nameOfTie`. */
 export type Groups = ReadonlyMap<string, readonly Member[]>
 
 /**
- * How a VM comes to a place. Each keeps `apart`, for which a member that moves counts at both ends: its move may be cancelled.
+ * How a VM arrives at its destination. `apart` is checked in all three cases, and a moving member counts at both ends,
+ * because its move may be cancelled.
  *
- *   joins      `together` wants a member that is there, or on its way there
- *   leads      it may go ahead of its group, unless a member is on its way elsewhere. The proposer knows that the others follow
- *   failover   the log cannot know which members are lost, so `together` is left to the proposer. `exceptFailover` counts
+ *   joins      `together` requires a member that is at the destination, or moving to it
+ *   leads      the VM may go ahead of its group, unless a member is moving elsewhere. The proposer knows that the rest follow
+ *   failover   the log cannot know which members are lost, so `together` is left to the proposer. `exceptFailover` applies
  */
 export type Arrival = 'joins' | 'leads' | 'failover'
 
-/** Members in one refusal. */
+/** The most members that one refusal names. */
 const NAMED_MAX = 3
 
-/** Where members differ, the strictest terms hold for all. */
+/**
+ * Returns how a VM would break a hard tie at `place`. Where the members' ties differ, the strictest settings hold for
+ * all.
+ */
 export function whyBroken(
   tie: Tie,
   others: readonly Member[],
@@ -74,7 +82,7 @@ const tiesShape = record({ apart: written, together: written })
 type AgreedTie = NonNullable<MeshState['tied']>[string]['ties'][number]
 const read = new WeakMap<object, readonly AgreedTie[]>()
 
-/** None if the spec has something else under these keys: no entry may make a state machine throw. */
+/** Returns the ties in a VM's spec. Malformed ties count as none, because no log entry may make a state machine throw. */
 export function tiesOf(vm: { readonly spec: string }): readonly AgreedTie[] {
   const spec = agreedSpec(vm)
   if (!('placement' in spec)) return []
@@ -88,14 +96,17 @@ export function tiesOf(vm: { readonly spec: string }): readonly AgreedTie[] {
 
 export const isBySite = ({ by }: Tie): boolean => by === 'site'
 
-/** Hosts without the label count as one place. */
+/**
+ * Returns the value by which a tie compares hosts: the host's id, or its value of the label `by`. All hosts without the
+ * label share one value.
+ */
 export function placeOf({ hosts }: SiteState, host: PeerId, { by }: Tie): string {
   const labels = hosts[host]?.labels
   if (by === 'host' || labels === undefined) return host
   return Object.hasOwn(labels, by) ? `${labels[by]}` : ''
 }
 
-/** Those of `all` that may share a group with one of `some`. It spares callers most VMs of a large site. */
+/** Returns the VMs in `all` that may share a group with a VM in `some`. This lets callers skip most VMs of a large site. */
 export function fellowsOf<Vm extends { readonly spec: string }>(
   some: readonly { readonly spec: string }[],
   all: readonly Vm[],
@@ -104,7 +115,7 @@ export function fellowsOf<Vm extends { readonly spec: string }>(
   return all.filter((vm) => tiesOf(vm).some(({ group }) => names.has(group)))
 }
 
-/** Of these VMs, and of the reservations. */
+/** Returns the placement groups, by host and by label, of the given VMs and of the site's reservations. */
 export function groupsOfSite(state: SiteState, vms: Iterable<SiteVm>): Groups {
   const members: Member[] = []
   const add = (id: VmId, vm: { name: string; spec: string; host: PeerId }, to?: PeerId): void => {
@@ -134,7 +145,7 @@ export function groupsOfMesh(state: MeshState): Groups {
 
 type Named = { readonly id: VmId; readonly name: string }
 
-/** For the rows of a site's commands. */
+/** Returns a failure if the VM would break a tie on the host. The site's commands call it. */
 export function brokenAtHost(
   state: SiteState,
   host: PeerId,
@@ -151,7 +162,7 @@ export function brokenAtHost(
   return refusal(vm, state.hosts[host]?.name ?? host, whys)
 }
 
-/** For the rows of the mesh's commands. */
+/** Returns a failure if the VM would break a tie at the site. The mesh's commands call it. */
 export function brokenAtSite(
   state: MeshState,
   site: string,

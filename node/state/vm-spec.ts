@@ -33,8 +33,9 @@ type Agreed = Of<typeof specFields>
 const parsed = new WeakMap<Stored, { readonly text: string; readonly agreed: Agreed }>()
 
 /**
- * The fields that state machines read; no version's defaults are added, because all members must read the same. Parsed once for each
- * record: placement reads those of all VMs. A record stays the same object while its spec changes, so the text is compared.
+ * Parses a spec for the state machines. It adds no defaults, because members of all releases must read the same values.
+ * The result is cached for each record, because placement reads the specs of all VMs. A record stays the same object
+ * when its spec changes, so the cache compares the text.
  */
 export function agreedSpec(vm: Stored): Agreed {
   const last = parsed.get(vm)
@@ -44,7 +45,7 @@ export function agreedSpec(vm: Stored): Agreed {
   return agreed
 }
 
-/** The spec of `vm` with the disks of `source`. It stays as it is if that would be too long to store. */
+/** Returns the spec of `vm` with the disks of `source`, or unchanged if the result would be too long to store. */
 export function withDisksOf(source: Stored, vm: Stored): string {
   const { disks, removedDisks } = JSON.parse(source.spec) as Record<string, unknown>
   const spec = JSON.stringify({ ...agreedSpec(vm), disks, removedDisks })
@@ -67,10 +68,10 @@ export const wanted = VM_RECORD.wanted
 
 export const disks = diskState
 
-/** JSON of a rule (node/vm/spec-protection.ts). No state machine looks into it, so it may get new keys. */
+/** A protection rule as JSON (node/vm/spec-protection.ts). No state machine parses it, so it may get new keys. */
 export const protectionText: Shape<string> = matching(/^\{.{0,4094}\}$/, 'a rule of protection')
 
-/** Of an `apart` or `together` rule (ties.ts). */
+/** The fields of an `apart` or `together` rule (ties.ts). */
 export const tieTerms = {
   group: text(63),
   by: text(63),

@@ -1,4 +1,4 @@
-/** A volume while it is no disk of a VM (volumes.ts). */
+/** The record of a volume while it is not a disk of a VM (volumes.ts). */
 import { diskImage } from '../../protocols/disk-state.ts'
 import { epoch } from '../../protocols/epoch.ts'
 import { LAST_COPIES } from '../../protocols/features.ts'
@@ -10,16 +10,22 @@ export const volumeRecord = record({
   name,
   project: text(63, 0),
   sizeMiB: integer(1, 2 ** 40),
-  /** As the mark of a disk (node/vm/mountable.ts). */
+  /** Whether the host's kernel may mount the volume, like `mountable` of a disk (node/vm/mountable.ts). */
   isMountable: boolean,
-  /** Absent while it is blank or lost. */
+  /** The image with the volume's data; absent while the volume is blank or lost. */
   content: optional(diskImage),
   dataBytes: integer(0, IMAGE_BYTES_MAX),
-  /** The host that has its data. Absent until one has fetched the image from which it was created. */
+  /**
+   * The host that has the volume's data. It is absent until a host has fetched the image from which the volume was
+   * created.
+   */
   host: optional(peerId),
-  /** Its holder, which was deleted or failed over without its host. */
+  /** For a lost volume, the VM that held it, and that was deleted or failed over without its host. */
   lostWith: optional(record({ vm: vmId, epoch })),
-  /** Of a lost one: the host whose copy of its deleted holder was in sync. It may release the volume in place of `host`. */
+  /**
+   * For a lost volume, the standby whose copy of the deleted VM was in sync. That standby may release the volume in
+   * place of `host`.
+   */
   standby: since(LAST_COPIES, optional(peerId)),
 })
 export type VolumeRecord = Of<typeof volumeRecord>

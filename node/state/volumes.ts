@@ -1,6 +1,7 @@
 /**
- * The volumes of a site. An attached volume is a disk with `volume` in its holder's spec, and nothing else. A free one is a record in
- * the site's log, and an image in the store of one host (node/features/volumes/host-volumes.ts). State machines read this file, so it is frozen.
+ * The volumes of a site. An attached volume is a disk with `volume` in the spec of its holder, a VM, and has no record.
+ * A free volume is a record in the site's log, and an image in the store of one host
+ * (node/features/volumes/host-volumes.ts). State machines read this file, so it is frozen.
  *
  *   state       record   a spec has it                       it ends when
  *   free        yes      no                                  a spec takes it, with its image as `source`
@@ -9,8 +10,8 @@
  *   leaving     either   in `removedDisks`, or is deleting   no guest has it, and the host has stored it: `volume-release`
  *   lost        yes      no                                  the host from which its VM was taken by force returns: `volume-release`
  *
- * Invariants: at most one VM of a site has a name, and a record of that name is the same volume. A host deletes no disk that has a
- * volume's name. A name leaves the site only with its holder, or by `volume-delete`.
+ * Invariants: at most one VM of a site has a volume of a given name, and a record of that name is the same volume. A
+ * host deletes no disk that has a volume's name. A name leaves the site only with its holder, or by `volume-delete`.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { TRANSITIONS } from '../../protocols/features.ts'
@@ -24,7 +25,7 @@ type Stored = { readonly spec: string }
 type Named = Stored & { readonly name: string }
 type Site = Pick<SiteState, 'reservations' | 'vms' | 'volumes'>
 
-/** No shape has checked these keys of a spec. */
+/** A disk in a stored spec. The validation of log entries does not cover these keys, so their values may be anything. */
 type Disk = {
   volume?: unknown
   sizeMiB?: unknown
@@ -67,24 +68,28 @@ export const holderOf = ({ vms }: Pick<Site, 'vms'>, name: string): SiteVm | und
 export const isLeaving = (vm: SiteVm, name: string): boolean =>
   volumesOf(vm).some(({ isRemoved, volume }) => volume === name && (isRemoved || vm.deleting))
 
-/** Lost ones too. */
+/** Returns the volumes that are attached to no VM, including lost volumes. */
 export function freeVolumes({ vms, volumes = [] }: Pick<Site, 'vms' | 'volumes'>): VolumeRecord[] {
   if (volumes.length === 0) return []
   const held = new Set(Object.values(vms).flatMap((vm) => volumesOf(vm).map(({ volume }) => volume)))
   return volumes.filter(({ name }) => !held.has(name))
 }
 
-/** The names of those whose images a host keeps. */
+/** Returns the names of the volumes whose images a host stores. */
 export const volumesOn = ({ volumes = [] }: Site, host: string): string[] =>
   volumes.flatMap((each) => (each.host === host && each.content ? each.name : []))
 
-/** Of the site, or on its way here. */
+/** Returns another VM that has a volume of this name, among the site's VMs and the VMs that are moving here. */
 const otherHolder = ({ reservations, vms }: Site, id: string, name: string): Named | undefined =>
   [...Object.entries(vms), ...Object.entries(reservations)].find(
     ([other, vm]) => other !== id && volumeIn(vm, name),
   )?.[1]
 
-/** @param id A VM that does not count. */
+/**
+ * Whether a volume's name is in use at the site.
+ *
+ * @param id A VM whose volumes do not count.
+ */
 export const isTaken = (state: Site, name: string, id = ''): boolean =>
   (recordNamed(state, name) ?? otherHolder(state, id, name)) !== undefined
 
@@ -97,7 +102,7 @@ export const refusal = (volume: string, cause: Cause, by = ''): Failure => ({
   by,
 })
 
-/** Why VM `id` cannot have the volumes of its next spec. */
+/** Returns why the VM `id` cannot have the volumes of its next spec. */
 export function whyNotHeld(state: Site, id: string, next: Stored): Failure | undefined {
   const vm = state.vms[id]
   for (const disk of volumesOf(next)) {
@@ -118,7 +123,10 @@ export function whyNotKept(vm: Named | undefined, next: Stored): Failure | undef
   return dropped && refusal(dropped.volume, 'dropped', vm?.name)
 }
 
-/** `changed`: the spec was written for an earlier state of the log. */
+/**
+ * Returns why a spec cannot attach a free or new volume. The cause `changed` means that the spec was written for an
+ * earlier state of the log.
+ */
 function whyNotTaken(state: Site, disk: HeldVolume, project: string): Failure | undefined {
   const { image, isRemoved, mountable, source, volume: name } = disk
   const free = recordNamed(state, name)
@@ -130,11 +138,14 @@ function whyNotTaken(state: Site, disk: HeldVolume, project: string): Failure | 
   return source?.image === free.content?.image ? undefined : refusal(name, 'changed')
 }
 
-/** A release is never refused, so the bound is kept where volumes begin. */
+/**
+ * Refuses a new volume if the site has too many. The limit is enforced when volumes are created, because the release of
+ * a volume must never be refused.
+ */
 export const whyNoMore = ({ volumes = [] }: Site, name: string): Failure | undefined =>
   volumes.length >= VOLUMES_MAX ? refusal(name, 'full') : undefined
 
-/** Why a VM of another site cannot move here. */
+/** Refuses the move of a VM from another site if one of its volumes has a name that is taken here. */
 export function whyNotBrought(state: Site, id: string, vm: Stored): Failure | undefined {
   const taken = volumesOf(vm).find(
     ({ volume }) => !volumeIn(state.vms[id], volume) && isTaken(state, volume, id),
@@ -142,7 +153,10 @@ export function whyNotBrought(state: Site, id: string, vm: Stored): Failure | un
   return taken && refusal(taken.volume, 'taken')
 }
 
-/** Why a VM cannot leave the site: a move takes only the disks that are made, and a detached volume stays. */
+/**
+ * Refuses a move to another site while a volume is being attached or detached. A move takes only the disks that are
+ * already made, and a detached volume must stay.
+ */
 export function whyNotTakenAlong(state: Site, vm: Named, level = TRANSITIONS): Failure | undefined {
   const open = volumesOf(vm).find(
     ({ isRemoved, volume }) => recordNamed(state, volume) ?? (isRemoved && level >= TRANSITIONS),
@@ -150,7 +164,7 @@ export function whyNotTakenAlong(state: Site, vm: Named, level = TRANSITIONS): F
   return open && refusal(open.volume, open.isRemoved ? 'leaving' : 'attaching', vm.name)
 }
 
-/** `NAME-SUFFIX`, or that with the first number that makes it free. */
+/** Returns the name `NAME-SUFFIX`, with the first free number appended if that name is in use. */
 export function otherName(name: string, suffix: string, isUsed: (name: string) => boolean): string {
   const plain = `${name}-${suffix}`.slice(0, NAME_LENGTH_MAX - 7).replace(/-+$/, '')
   let found = plain
@@ -158,7 +172,7 @@ export function otherName(name: string, suffix: string, isUsed: (name: string) =
   return found
 }
 
-/** The volumes that a host may have added for `lost` while its name was taken. */
+/** Returns the names under which a host may have added the data of the volume `lost`, because its own name was taken. */
 export function foundFor({ volumes = [] }: Pick<Site, 'volumes'>, lost: VolumeRecord): string[] {
   const first = otherName(lost.name, 'found', () => false)
   return volumes
@@ -168,7 +182,11 @@ export function foundFor({ volumes = [] }: Pick<Site, 'volumes'>, lost: VolumeRe
     .map(({ name }) => name)
 }
 
-/** @param to Undefined: it becomes an ordinary disk. */
+/**
+ * Returns a spec in which the volume `from` is renamed.
+ *
+ * @param to The new name. If it is undefined, the volume becomes an ordinary disk.
+ */
 export function renamedIn({ spec }: Stored, from: string, to: string | undefined): string {
   const parsed = JSON.parse(spec) as object
   for (const disk of [...disksIn(parsed, 'disks'), ...disksIn(parsed, 'removedDisks')] as Disk[])
@@ -180,7 +198,7 @@ export function setRecord(state: Site, name: string, record: VolumeRecord | unde
   state.volumes = (state.volumes ?? []).filter((each) => each.name !== name).concat(record ?? [])
 }
 
-/** Without its content. */
+/** Makes the record of a VM's volume, without its content. */
 export const recordFrom = (vm: Stored, { mountable, sizeMiB, volume }: HeldVolume): VolumeRecord => ({
   name: volume,
   project: projectOf(vm),
@@ -189,7 +207,10 @@ export const recordFrom = (vm: Stored, { mountable, sizeMiB, volume }: HeldVolum
   dataBytes: 0,
 })
 
-/** The VM goes without a release, or goes on from a point that lacks some. The names stay taken, so that no later holder starts on a blank disk unawares. */
+/**
+ * Marks a VM's volumes as lost when the VM goes away without releasing them, or continues from a recovery point that
+ * lacks them. Their names stay taken, so that no later VM silently starts on a blank disk.
+ */
 export function loseVolumes(state: Site, vm: SiteVm, next?: Stored): void {
   const lost = { host: vm.host, lostWith: { vm: vm.id, epoch: vm.epoch } }
   for (const disk of volumesOf(vm))

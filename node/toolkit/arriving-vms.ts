@@ -1,22 +1,29 @@
 /**
- * VMs that have moved to another site, until that site reports them. After the take, the old site's log forgets a VM at once, while the new
- * site's log and digest have it seconds later; the mesh's log has it all the time.
+ * Keeps VMs that have moved to another site in lists until that site reports them. After the take, the old site's log
+ * forgets a VM at once, while the new site's log and digest have it seconds later; the mesh's log has it all the time.
  */
 import { isOfHome } from '../../protocols/epoch.ts'
 import { homeOf, type MeshMove, type MeshState, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Context } from './context.ts'
 
-/** `site`: where to show it. */
+/** A moved VM that no site reports yet. `site` is the site at which lists show it. */
 export type ArrivingVm = { readonly move: MeshMove; readonly site: string; readonly isHere: boolean }
 
-/** The moves that have brought their VM to the site that is its home now. The VMs of a removed site were given up. */
+/**
+ * Returns the moves that have brought their VM to its present home. Moves to a removed site are left out, because its
+ * VMs were given up.
+ */
 export const movesHome = (state: MeshState): MeshMove[] =>
   Object.values(state.moves).filter(
     (move) => move.state === 'taken' && homeOf(state, move.vm).site === move.to && move.to in state.sites,
   )
 
-/** @param isListed Whether a site has reported the VM, old or new. */
+/**
+ * Returns the moved VMs that neither site reports yet.
+ *
+ * @param isListed Whether the VM's old or new site has reported it.
+ */
 export function arrivingVms(context: Context, isListed: (vm: string) => boolean): ArrivingVm[] {
   return movesHome(context.agreement.mesh.state).flatMap((move) => {
     if (isListed(move.vm)) return []
@@ -28,8 +35,8 @@ export function arrivingVms(context: Context, isListed: (vm: string) => boolean)
 }
 
 /**
- * VMs of other sites, each at one of them: the old site's digest may name a VM for some seconds after the new one does. `reportedBy` is
- * called only for the sites that an answer needs.
+ * Assigns each VM that other sites report to exactly one site. The old site's digest may still name a VM for some
+ * seconds after the new site's does. `reportedBy` is called only for the sites that an answer needs.
  */
 export function onceEach<T extends { readonly id: string }>(
   { agreement }: Context,
@@ -52,7 +59,10 @@ export function onceEach<T extends { readonly id: string }>(
   }
 }
 
-/** What the new site reports, where it does not name the VM. */
+/**
+ * Returns why the new site's report lacks a moved VM: the VM was deleted, the report is incomplete, or it is from
+ * before the move.
+ */
 function reportOf(
   { agreement, config, observation }: Context,
   move: MeshMove,

@@ -1,4 +1,7 @@
-/** Asks all peers that this one is connected to the same question, this one included. A limited site asks others only for its own log. */
+/**
+ * Sends the same request to all reachable peers, including this peer. A limited site asks other sites only about its
+ * own log.
+ */
 import type { PeerId } from '../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../base/routine.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
@@ -9,11 +12,15 @@ import { uniqueNameOf } from './lookup.ts'
 
 type Answers<A> = {
   readonly answers: ReadonlyMap<PeerId, A>
-  /** Names of peers that did not answer, in order; with the site where a name repeats. */
+  /** The sorted names of the peers that did not answer, with the site where a name is ambiguous. */
   readonly missing: readonly string[]
 }
 
-/** It never fails, and each request has its own timeout. @param only Asks this one peer instead. */
+/**
+ * Asks the peers in parallel and collects their answers. It never fails, and each request has its own timeout.
+ *
+ * @param only If given, only this one peer is asked.
+ */
 export function* askPeers<M extends RequestName>(
   context: Context,
   method: M,

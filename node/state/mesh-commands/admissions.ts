@@ -50,7 +50,7 @@ const admitFields = {
   siteName: name,
   newSite: siteId,
   addresses,
-  /** The token of an earlier admission of this peer, whose answer it never got. */
+  /** The token of an earlier admission of the joining peer, whose answer that peer never received. */
   repeats: since(REPEATED_JOINS, optional(ulid)),
   deputy,
 }
@@ -89,7 +89,7 @@ export const ADMISSIONS = {
     },
   }),
 
-  /** `issuer` accepts joining peers while the token is open. */
+  /** Creates a join token. The peer `issuer` accepts joining peers while the token is open. */
   'token-create': meshRow({
     id: ulid,
     secretHash,
@@ -97,20 +97,20 @@ export const ADMISSIONS = {
     expiresMs: wallMs,
     nowMs: wallMs,
     issuer: peerId,
-    /** When there are TOKENS_MAX, ended tokens are deleted to make room. */
+    /** Whether used, expired and revoked tokens may be deleted when the limit on tokens (TOKENS_MAX) is reached. */
     makesRoom: since(ENDED_TOKENS, optional(boolean)),
-    /** It admits an operator, and no peer. */
+    /** Whether the token admits an operator instead of a peer. */
     operator: since(OPERATORS, optional(boolean)),
     rights,
     ...tokenTerms,
-    /** The peer that it admits replaces a host of that site. */
+    /** Set if the peer that the token admits is a spare, which replaces a host of the token's site. */
     spare: since(UNATTENDED, optional(record(spareFields))),
   })({
     by: itself('issuer'),
     uncommitted: 'applied',
     apply(state, { nowMs, makesRoom = false, operator = false, spare, ...made }) {
       for (const token of Object.values(state.tokens)) {
-        // Kept for a day after the end, so that a peer that still uses the token learns why it is refused.
+        // A token is kept for a day after it expires, so that a peer that still uses it learns why it is refused.
         if (token.expiresMs + 86_400_000 < nowMs) delete state.tokens[token.id]
       }
       const max = made.deputies === undefined ? TOKENS_MAX : SHELF_TOKENS_MAX
@@ -144,7 +144,10 @@ export const ADMISSIONS = {
     },
   }),
 
-  /** `peer`: the spare whose work is done. Absent: the token is unused, and stays so. */
+  /**
+   * Deletes the record of a spare. `peer` is the spare that has finished replacing its host. Without `peer`, the token
+   * must be unused, and is revoked.
+   */
   'spare-end': meshRow({ id: ulid, peer: optional(peerId) })({
     level: UNATTENDED,
     by: OPERATOR,
@@ -158,14 +161,14 @@ export const ADMISSIONS = {
     },
   }),
 
-  /** `newSite` is the id of the site if `siteName` is a new one. */
+  /** Admits a peer to the mesh. If no site is named `siteName`, that site is created with the id `newSite`. */
   admit: meshRow(admitFields)({ by: ISSUER, uncommitted: 'applied', apply: admit }),
 }
 
 /**
- * The ended tokens that have to go so that `room` are left. Revoked ones go first, then expired ones by the clock of the client, then
- * used ones, because a peer that has lost the answer to its admission asks again with its token. Among equals the
- * oldest goes first, by id.
+ * Returns the ended tokens to delete so that at most `room` tokens are left. Revoked tokens go first, then tokens that
+ * have expired by the client's clock. Used tokens go last, because a peer that has lost the answer to its admission
+ * asks again with its token. Among equals the oldest goes first, by id.
  */
 function endedBeyond(all: readonly Token[], nowMs: number, room: number): Token[] {
   const rank = ({ state }: Token): number => (state === 'revoked' ? 0 : state === 'open' ? 1 : 2)
@@ -183,7 +186,7 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
 
   if (token === undefined || token.secretHash !== command.secretHash || token.operator === true)
     return refuse('unknown')
-  // The peer asks again because it has lost the answer: with the same token, or with another one.
+  // An admitted peer may ask again because it has lost the answer, with the same token or with another token.
   const known = state.peers[peer]
   const earlier = state.tokens[command.repeats ?? '']
   const founds = earlier?.usedBy === peer && earlier.founds === true
@@ -197,7 +200,7 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
     Object.assign(token, { state: 'used', usedBy: peer }, founds && { founds })
     return again(known)
   }
-  // Joining again would quarantine its log of this mesh, which may be the only one.
+  // A member is refused, because joining again would quarantine its log of this mesh, which may be the only copy.
   if (known !== undefined) {
     return failed({
       code: 'ILLEGAL_STATE',
@@ -213,10 +216,12 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
 
   const site = siteNamed(state, siteName)
   const isLimited = token.limited ?? state.newSites !== undefined
-  // The joining peer chooses the site's name, and would get the rights of that site.
+  // A limited token must not enter just any existing site: the joining peer chooses the site's name, and would get that
+  // site's rights.
   if (site !== undefined && isLimited && (token.siteName === '' || (token.limited === true && !site.limits)))
     return refuse('not-new')
-  // It may hold VMs of a removed site. They belong to the id of that site, which only this peer can bring back.
+  // The joining peer may hold VMs of a removed site. They belong to that site's id, which only this peer can bring
+  // back.
   const own = removedSiteOf(state, peer)
   const newSite = own ?? command.newSite
   if (site !== undefined && own !== undefined)
@@ -236,7 +241,8 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
   } else if (hasPeer(state, site.id, (each) => each.name === peerName && each.id !== peer)) {
     return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${siteName}/${peerName}` })
   } else if (!hasPeer(state, site.id) && state.removed?.[peer]?.site !== site.id) {
-    // The log of the site's group is lost or elsewhere. A stranger would start a second group under the same name.
+    // The site has no peers, so its log is lost or elsewhere. A peer that never belonged to it would start a second
+    // group under the same name.
     return failed({
       code: 'ILLEGAL_STATE',
       vm: { say: 'site', name: siteName },
@@ -260,12 +266,15 @@ const originOf = ({ deputy: via, nowMs }: Admit, token: Token) => ({
   admitted: { by: sponsorOf(token), atMs: nowMs, ...(via && { deputy: via }) },
 })
 
-/** It founds no group, also as the only peer of its site: the site's log comes from a copy. */
+/**
+ * Admits a spare in place of a host. A spare founds no group, even as the only peer of its site, because the site's log
+ * comes from a log copy.
+ */
 function admitSpare(state: MeshState, command: Admit, token: Token): Outcome<Admission> {
   const { addresses: at, nowMs: atMs, peer: id, peerName } = command
   const spare = state.spares?.[token.id]
   const [host, issuer] = [state.peers[spare?.host ?? ''], state.peers[token.issuer]]
-  // An operator has removed the host, or another spare was first.
+  // The host is missing if an operator has removed it, or another spare has already replaced it.
   if (spare === undefined || host === undefined || issuer === undefined)
     return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })
   if (hasPeer(state, host.site, (each) => each.name === peerName && each !== host))
@@ -281,7 +290,7 @@ function admitSpare(state: MeshState, command: Admit, token: Token): Outcome<Adm
   return ok({ site: host.site, founder: false, mesh: state.mesh })
 }
 
-/** The only peer of a site has the log of its group, or founds the group. */
+/** Whether a peer is the only peer of its site. Such a peer either has the log of the site's group, or founds the group. */
 const isAlone = (state: MeshState, { id, site }: { id: PeerId; site: string }): boolean =>
   !hasPeer(state, site, (each) => each.id !== id)
 

@@ -27,11 +27,17 @@ import { projectNamed } from '../projects.ts'
 import { OPERATOR } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
 
-/** Sites may have acted on an entry whose commit a recovery cannot know. */
+/**
+ * The shared settings of fleet commands. A recovery applies entries that may be uncommitted, because sites may already
+ * have acted on them.
+ */
 const OF_FLEET = { level: FLEETS, by: OPERATOR, uncommitted: 'applied' } as const
 
 export const FLEET_COMMANDS = {
-  /** `newest` and `stable`: the revisions against which its waves were planned. */
+  /**
+   * Publishes a revision. `newest` and `stable` are the revisions against which its waves were planned, and must be
+   * unchanged.
+   */
   'fleet-publish': meshRow({
     name,
     project: name,
@@ -72,7 +78,7 @@ export const FLEET_COMMANDS = {
     },
   }),
 
-  /** Other peers have the images of a revision in place of keepers that were removed. */
+  /** Sets the peers that store a revision's images, after some of its earlier `keepers` were removed. */
   'fleet-keepers': meshRow({ name, number: revisionNumber, keepers: publishedFields.keepers })({
     ...OF_FLEET,
     level: UNATTENDED,
@@ -84,7 +90,7 @@ export const FLEET_COMMANDS = {
     },
   }),
 
-  /** `newest`: the revision of which no site had a VM. */
+  /** Deletes a fleet. `newest` is its newest revision at the time when no site had a VM of it, and must be unchanged. */
   'fleet-delete': meshRow({ name, newest: revisionNumber })({
     ...OF_FLEET,
     level: LAST_COPIES,
@@ -98,7 +104,10 @@ export const FLEET_COMMANDS = {
     },
   }),
 
-  /** `sites`: those for which the leader pauses or withdraws. `silent`: how many silent sites an operator accepts. */
+  /**
+   * Advances, pauses or ends a rollout. `sites` are the sites because of which the leader pauses or withdraws. `silent`
+   * is the number of silent sites that an operator accepts.
+   */
   'fleet-step': meshRow({
     name,
     number: revisionNumber,

@@ -4,7 +4,8 @@
  *   (none) ─move-intend─▶ intended ─move-take─▶ taken
  *                            └────move-cancel──▶ cancelled
  *
- * Take and cancel compare (vm, m, generation): the first one wins, and no timeout replaces either (move-offers.ts).
+ * Take and cancel compare (vm, m, generation): whichever is committed first wins, and no timeout can stand in for
+ * either (move-offers.ts).
  */
 import { compareEpochs, compareHomes, epoch, type Epoch, nextHome } from '../../../protocols/epoch.ts'
 import {
@@ -71,14 +72,14 @@ export const MOVES = {
     host: peerId,
     disks,
     offered,
-    /** Replaces that of the intent: the VM was started or stopped while its move waited. */
+    /** The desired power state, which replaces the intent's if the VM was started or stopped while its move waited. */
     wanted: since(STOPS_WHILE_WAITING, optional(wanted)),
   })({
     by: itself('host'),
     uncommitted: 'dropped',
     apply(state, command) {
       const move = state.moves[command.vm]
-      // Repeated by the same host, which may not have had its answer.
+      // The same host may repeat its take, because it may not have received the answer.
       if (move?.m === command.m && move.state === 'taken' && move.host === command.host) return ok(undefined)
       if (move?.m !== command.m || move.state !== 'intended') return cancelled(command.vm, move)
       if (move.host !== command.host) {
@@ -86,7 +87,8 @@ export const MOVES = {
       }
       const refused = staleOffer(state, move, command)
       if (refused !== undefined) return failed(refused)
-      // That generation gives the epoch: the present one may have given the same epoch to another host.
+      // The new epoch uses the generation in which the VM was offered, because the present generation may have given
+      // the same epoch to another host.
       if (command.offered !== undefined && command.offered > 0) move.generation = command.offered
       move.state = 'taken'
       move.disks = command.disks
@@ -97,8 +99,9 @@ export const MOVES = {
   }),
 
   /**
-   * Ok: the move is not taken, and never will be under that epoch. MOVE_TAKEN: the take came first. `epoch`: that of the intent, so that
-   * cancelling a move that is unknown or long over has an answer, too.
+   * Cancels a move. Success means that the move is not taken, and never will be under that epoch. MOVE_TAKEN means that
+   * the take came first. `epoch` is the intent's epoch, so that the cancel of an unknown or long finished move can be
+   * answered too.
    */
   'move-cancel': meshRow({
     m: ulid,
@@ -107,14 +110,15 @@ export const MOVES = {
     why: text(300),
     ...begun,
     /**
-     * An operator declares that a destination which has not presented its grants is gone for good: design.md, section 3,
-     * (d).
+     * Set when an operator declares that a destination which has not presented its grants is permanently gone
+     * (design.md, section 3, (d)).
      */
     force: since(FORCED_CANCELS, optional(boolean)),
     /** The destination as the source knows it, because the log may have lost the intent. */
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
-    // Any peer may ask about a move that is over; cancelling the current one is for its source, or for the site of a lost source.
+    // Any peer may ask about a move that is over. Only its source, or the site of a lost source, may cancel the current
+    // move.
     by: {
       role: 'home',
       allows: (command, proposal) => {
@@ -128,7 +132,7 @@ export const MOVES = {
     apply(state, { m, vm, epoch: under, why, force = false, host, ...said }) {
       const known = state.moves[vm]?.m === m ? state.moves[vm] : undefined
       if (known?.state === 'taken') return failed({ code: 'MOVE_TAKEN', vm: known.name, by: known.host })
-      // Only the newest move of a VM is kept. An older one that was taken shows in a higher home.
+      // Only a VM's newest move is stored. If an older move was taken, the VM's home has a higher epoch.
       const home = homeOf(state, vm)
       if (known === undefined && compareHomes(home.epoch, under) > 0)
         return failed({ code: 'MOVE_TAKEN', vm, by: home.site })
@@ -137,7 +141,8 @@ export const MOVES = {
       if (isUncertain(state, said, destination)) {
         if (!force)
           return failed({ code: 'UNCERTAIN', vm: known?.name ?? vm, group: 'mesh', host: destination ?? '' })
-        // The new epoch is above any that a lost take gave, so that copy of the VM ends as soon as its host hears of this one.
+        // The new epoch is above any epoch that a lost take gave, so the destination's copy of the VM ends as soon as
+        // its host learns the new epoch.
         state.homes[vm] = { site: home.site, epoch: nextHome(home.epoch, generationOf(state)), unsafe: true }
       }
       if (known !== undefined) Object.assign(known, { state: 'cancelled', why, spec: '' })
@@ -146,8 +151,9 @@ export const MOVES = {
   }),
 
   /**
-   * An operator takes the VM from a lost site by force, which is unsafe: that site may still run it. It is kept as a move that was taken
-   * without an offer, so both sites follow it as they follow any other. It ends a move that was intended. `epoch`: that of its point.
+   * Takes a VM from a lost site by force, on an operator's order. This is unsafe, because that site may still run the
+   * VM. It is stored as a move that was taken without an offer, so both sites follow it like any other move. It ends
+   * any move that was intended. `epoch` is the epoch of the VM's recovery point.
    */
   'vm-recover': meshRow(withVmRecord({ ...recoveryFields, spec: specText, disks, recovered }))({
     level: PAIRS,
@@ -177,7 +183,10 @@ export const MOVES = {
     },
   }),
 
-  /** A pending power state for the VM's present home. It was asked at a home that was cancelling move m when m had been taken already. */
+  /**
+   * Passes a requested power state on to the VM's present home. The request reached a former home, which was cancelling
+   * move `m` after `m` had already been taken.
+   */
   'move-wish': meshRow({ m: ulid, vm: vmId, ...pendingPower })({
     level: MOVES_ACROSS_RECOVERIES,
     by: OPERATOR,
@@ -191,8 +200,9 @@ export const MOVES = {
   }),
 
   /**
-   * The VM's home has deleted it under this epoch, so its newest move is deleted. The home stays as a tombstone: from it a former home
-   * that was cut off learns that its copy is void, and a source that cancels an old move learns that it was taken.
+   * Deletes the newest move of a VM that its home site has deleted under this epoch. The record of the home stays as a
+   * tombstone. From that record, a former home that was cut off learns that its copy is void, and a source that cancels
+   * an old move learns that the move was taken.
    */
   'vm-deleted': meshRow({ vm: vmId, epoch })({
     by: HOME,
@@ -210,11 +220,14 @@ export const MOVES = {
     },
   }),
 
-  /** The host that took the VM keeps its user data, so the newest move drops it (node/vm/withheld-user-data.ts). */
+  /**
+   * Removes the user data from the spec in the VM's newest move, once the VM's new host has stored that data
+   * (node/vm/withheld-user-data.ts).
+   */
   'vm-withhold': meshRow({ vm: vmId })({
     level: USER_DATA,
     by: HOME,
-    // The VM's host proposes it again.
+    // A recovery may drop this command, because the VM's host proposes it again.
     uncommitted: 'dropped',
     apply({ moves }, { vm }) {
       const move = moves[vm]

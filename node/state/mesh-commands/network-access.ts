@@ -1,4 +1,8 @@
-/** Commands for the rules of a network and its ways in (../network-entries.ts). A recovery applies all of them: none ends a VM. */
+/**
+ * Commands for a network's firewall rules and its ingress (../network-entries.ts). The code calls an ingress host an
+ * entry, and each published port, LAN route or laptop a way. A recovery applies all these commands, because none ends a
+ * VM.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import { NETWORKS } from '../../../protocols/features.ts'
 import { name, type PeerId, peerId, ulid } from '../../../protocols/ids.ts'
@@ -40,7 +44,10 @@ const closing = tagged({ port: record(hostPortFields), lan: record({}), laptop: 
 export type Closing = Of<typeof closing>
 
 export const NETWORK_ACCESS = {
-  /** `held`: the address of a host that is no entry host yet. */
+  /**
+   * Opens a published port, a LAN route or a laptop's access on a host. `held` is the network address for a host that
+   * is not an ingress host yet.
+   */
   'way-open': meshRow({ network: ulid, host: peerId, held: optional(record(heldFields)), way: opening })({
     ...OF_OPERATOR,
     apply: (state, { network: id, host, held, way }) =>
@@ -76,7 +83,10 @@ export const NETWORK_ACCESS = {
       }),
   }),
 
-  /** A network has a rule once: `at` moves one that it has. Without `at` a new one comes last. */
+  /**
+   * Adds a firewall rule at position `at`, or else at the end. A network has each rule only once, so `at` moves an
+   * existing rule.
+   */
   'rule-add': meshRow({ network: ulid, rule: networkRule, at: optional(integer(1, NETWORK_RULES_MAX)) })({
     ...OF_OPERATOR,
     apply: (state, { network: id, rule, at }) =>
@@ -89,7 +99,7 @@ export const NETWORK_ACCESS = {
       }),
   }),
 
-  /** By its content, because another command may change the numbers first. */
+  /** Removes a firewall rule by its content, because another command may change the rules' numbers first. */
   'rule-remove': meshRow({ network: ulid, rule: networkRule })({
     ...OF_OPERATOR,
     apply: (state, { network: id, rule }) =>
@@ -137,7 +147,7 @@ function refusesWay(state: MeshState, network: MeshNetwork, host: PeerId, way: O
   return user && { code: 'PORT_IN_USE', host: peer.name, ...wanted, network: user.name }
 }
 
-/** Ends all ways in of the host. */
+/** Closes all ingress to a network through the host, and returns the addresses of the host and its laptops. */
 export function closeEntry(network: MeshNetwork, host: PeerId): void {
   const entry = network.entries?.[host]
   if (entry === undefined) return

@@ -1,4 +1,4 @@
-/** Commands that create and delete networks, and give their blocks to sites (../networks.ts). */
+/** Commands that create and delete networks, and give their blocks of addresses to sites (../networks.ts). */
 import { NETWORKS } from '../../../protocols/features.ts'
 import { siteId, ulid } from '../../../protocols/ids.ts'
 import { overlaps } from '../../../protocols/ipv4.ts'
@@ -22,7 +22,10 @@ import { OPERATOR, type Proposer } from '../proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
 
 const SITE: Proposer<{ site: string }> = { role: 'home', allows: ({ site }, from) => site === from.site }
-/** The site's leader proposes it again. */
+/**
+ * The shared settings of a site's network commands. A recovery may drop them, because the site's leader proposes them
+ * again.
+ */
 const OF_SITE = { level: NETWORKS, by: SITE, uncommitted: 'dropped' } as const
 
 export const NETWORK_COMMANDS = {
@@ -53,7 +56,10 @@ export const NETWORK_COMMANDS = {
     apply: (state, { id }) => ok(void delete state.networks?.[id]),
   }),
 
-  /** Afterwards the pool has `total` blocks, as far as there are any. Only a pool that is empty gets one that is not spare. */
+  /**
+   * Gives address blocks to a site's pool until it has `total`, as far as there are spare blocks. Only a pool without
+   * free addresses gets a block beyond the spare blocks.
+   */
   'blocks-grant': meshRow({
     network: ulid,
     site: siteId,
@@ -70,7 +76,8 @@ export const NETWORK_COMMANDS = {
         total - blocksOf(network, owner.pool).length,
         Math.max(Number(isEmpty), spareBlocks(state, network)),
       )
-      // A lost site reports nothing, and its VMs may come back. What the lost entries gave it is at the start of the free blocks.
+      // Each recovery reverses the order of allocation. A lost site reports no blocks, although its VMs may come back,
+      // and the blocks that lost entries gave it are the first free blocks in the old order.
       const order = Array.from({ length: blockCount(network) }, (_, at) => at)
       for (const at of (state.recovery?.before?.length ?? 0) % 2 === 0 ? order : order.reverse())
         if (network.blocks[at] === undefined && lacking-- > 0) network.blocks[at] = { ...owner }
@@ -78,7 +85,10 @@ export const NETWORK_COMMANDS = {
     },
   }),
 
-  /** After a recovery of the mesh's group: the blocks from which the site has issued addresses, or its VMs have them. */
+  /**
+   * Reports, after a recovery of the mesh's group, the blocks from which the site has issued addresses, or in which its
+   * VMs have addresses.
+   */
   'blocks-report': meshRow({
     network: ulid,
     site: siteId,

@@ -23,7 +23,7 @@ export const OPERATOR_KEYS = {
       const known = state.operators?.[id]
       if (token?.operator !== true || token.secretHash !== command.secretHash)
         return failed({ code: 'TOKEN_REFUSED', why: 'unknown' })
-      // It asks again because it has lost the answer.
+      // The operator may repeat the request after losing the answer.
       if (token.state === 'used' && token.usedBy === id && known !== undefined) return ok(undefined)
       if (token.state !== 'open') return failed({ code: 'TOKEN_REFUSED', why: token.state })
       if (nowMs > token.expiresMs) return failed({ code: 'TOKEN_REFUSED', why: 'expired' })
@@ -46,7 +46,10 @@ export const OPERATOR_KEYS = {
     },
   }),
 
-  /** `endsMs` 0: never; absent: as before. */
+  /**
+   * Sets an operator's rights. An `endsMs` of 0 means that they never end, and without `endsMs` their end stays as it
+   * was.
+   */
   'operator-set': meshRow({ operator: peerId, rights, basis, endsMs })({
     level: FLEETS,
     by: OPERATOR,

@@ -23,7 +23,7 @@ import { sponsorOf, withAdmitted } from '../sponsors.ts'
 import { closeEntry } from './network-access.ts'
 import { cancelMovesFrom, refusesSiteRemoval } from '../site-removal.ts'
 
-/** VMs that a refused removal names; the group keeps the answer. */
+/** The most VMs that a refused removal names. The list is bounded because the group stores the answer. */
 const COMING_NAMED = 32
 
 export const PEERS = {
@@ -67,7 +67,7 @@ export const PEERS = {
     },
   }),
 
-  /** For other sites: what the log of the peer's site says of its sleep. */
+  /** Copies a peer's sleep state from its site's log into the mesh's log, so that other sites know it. */
   'peer-sleep': meshRow({ peer: peerId, sleep })({
     level: PLACEMENT,
     by: { role: 'home', allows: ({ peer }, { mesh, site }) => mesh.peers[peer]?.site === site },
@@ -82,26 +82,30 @@ export const PEERS = {
   }),
 
   /**
-   * Ends the admission. Grants and homes stay, and a host that has not presented its grants still has to. `orphans`: the number of VMs
-   * on the peer; `by`: the peer at which the operator asked.
+   * Removes a peer from the mesh. Grants and homes stay, and a host that has not presented its grants after a recovery
+   * still has to. `orphans` is the number of VMs on the peer, and `by` is the peer at which the operator gave the
+   * command.
    */
   'peer-remove': meshRow({
     peer: peerId,
     nowMs: wallMs,
     orphans: integer(0, 2 ** 20),
     by: since(REMOVERS, optional(peerId)),
-    /** Also revokes the open tokens that the peer issued. */
+    /** Whether to also revoke the open tokens that the peer has issued. */
     revokes: since(REMOVED_TOKENS, optional(boolean)),
-    /** Refused while a VM is moving to the peer. */
+    /** Whether to refuse the removal while a VM is moving to the peer. */
     idle: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
-    /** Also ends the peers, operators and tokens that it has admitted since then. */
+    /**
+     * The time at which the peer was stolen. The peers, operators and tokens that it has admitted since then are
+     * removed too.
+     */
     stolenMs: since(SITE_RIGHTS, optional(wallMs)),
   })({
     by: { role: 'operator', allows: ({ by }, { from }) => (by ?? from) === from },
     uncommitted: 'dropped',
     apply(state, { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false, stolenMs }) {
       const peer = state.peers[id]
-      // Repeated: the first removal stands.
+      // A repeated removal succeeds, and leaves the record of the first removal unchanged.
       if (peer === undefined)
         return state.removed?.[id] === undefined
           ? failed({ code: 'NOT_FOUND', what: 'peer', name: id })
@@ -122,7 +126,7 @@ export const PEERS = {
         return failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, COMING_NAMED) })
       }
       const ended = stolenMs === undefined ? new Set([id]) : withAdmitted(state, id, stolenMs)
-      // The peer that asks stays, so the mesh keeps one.
+      // The requesting peer is not removed along with the stolen peer, so the mesh keeps at least one peer.
       if (by !== id) ended.delete(by ?? '')
       for (const each of ended)
         remove(state, each, { atMs, orphans: each === id ? orphans : 0, ...(by !== undefined && { by }) })
@@ -138,7 +142,7 @@ export const PEERS = {
     },
   }),
 
-  /** Bulk data does not wait for the site's budget until this time. 0: it waits again. */
+  /** Lets a site's bulk data exceed its budget until `untilMs`. 0 ends the permission. */
   'site-overdraw': meshRow({ site: siteId, untilMs: wallMs })({
     level: QUIET,
     by: OPERATOR,
@@ -151,7 +155,7 @@ export const PEERS = {
     },
   }),
 
-  /** Until then, `vm-recover` may take the VMs of a site that names signers. */
+  /** Gives up a site that names signers, so that `vm-recover` may take its VMs until `untilMs`. */
   'site-give-up': meshRow({ site: siteId, ...givenUpFields })({
     level: FLEETS,
     by: OPERATOR,
@@ -164,7 +168,7 @@ export const PEERS = {
     },
   }),
 
-  /** `force`: also while removed peers of the site hold VMs, which are given up. */
+  /** Removes a site. With `force` it does so even while removed peers of the site hold VMs, which are given up. */
   'site-remove': meshRow({ site: siteId, force: optional(boolean) })({
     level: SITE_REMOVALS,
     by: OPERATOR,
@@ -181,7 +185,7 @@ export const PEERS = {
   }),
 }
 
-/** Of a peer or an operator. */
+/** Removes the peer or the operator with this id from the mesh's state. */
 export function remove(
   state: MeshState,
   id: string,

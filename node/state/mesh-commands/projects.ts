@@ -1,4 +1,7 @@
-/** Commands that create, change and delete projects (../projects.ts). They replace the list, so a dry run needs no deep copy. */
+/**
+ * Commands that create, change and delete projects (../projects.ts). They replace the list of projects instead of
+ * changing it, so a dry run needs no deep copy.
+ */
 import { FLEETS } from '../../../protocols/features.ts'
 import { name } from '../../../protocols/ids.ts'
 import { PROJECTS_MAX } from '../../../protocols/limits.ts'
@@ -9,7 +12,7 @@ import type { MeshState } from '../mesh.ts'
 import { DEFAULT_PROJECT, projectFields, projectNamed, projectsOf, RESOURCES } from '../projects.ts'
 import { OPERATOR } from '../proposers.ts'
 
-/** In a refusal. */
+/** The most users of a project that a refused deletion names. */
 const NAMED_MAX = 8
 
 export const PROJECT_COMMANDS = {
@@ -27,7 +30,7 @@ export const PROJECT_COMMANDS = {
     },
   }),
 
-  /** A limit that it does not name stays. */
+  /** Changes a project's quota. Limits that the command neither sets nor lists in `lifted` stay as they are. */
   'project-set': meshRow({ ...projectFields, lifted: list(oneOf(...RESOURCES), RESOURCES.length) })({
     level: FLEETS,
     by: OPERATOR,
@@ -42,7 +45,10 @@ export const PROJECT_COMMANDS = {
     },
   }),
 
-  /** The proposer has asked the sites for its VMs. */
+  /**
+   * Deletes an unused project. The mesh's log does not know the project's VMs, so the proposer has checked with the
+   * sites first.
+   */
   'project-delete': meshRow({ name })({
     level: FLEETS,
     by: OPERATOR,
@@ -59,7 +65,7 @@ export const PROJECT_COMMANDS = {
   }),
 }
 
-/** Names of what the mesh's log has of a project. */
+/** Returns the names of a project's fleets, networks and operators in the mesh's state. */
 export function ownedBy(
   { fleets, networks, operators }: MeshState,
   project: string,

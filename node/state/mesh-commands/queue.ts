@@ -8,7 +8,7 @@ import { type MeshState, peersOfSite } from '../mesh.ts'
 import { itself, OPERATOR, type Proposer } from '../proposers.ts'
 import { endFields, openIn, type Queued, queuedFields } from '../queue.ts'
 
-/** A peer of the site for which the command waits. */
+/** Allows only a peer of the site for which the queued command waits. */
 const ITS_SITE: Proposer<{ id: string }> = {
   role: 'home',
   allows: ({ id }, { mesh, site }) =>
@@ -19,7 +19,7 @@ export const QUEUE_COMMANDS = {
   'queue-add': meshRow(queuedFields)({
     level: FLEETS,
     by: itself('by'),
-    // It may be a deletion that its operator saw fail.
+    // A recovery drops the entry, because it may queue a deletion that its operator has seen fail.
     uncommitted: 'dropped',
     apply(state, command) {
       const site = state.sites[command.site]
@@ -39,7 +39,7 @@ export const QUEUE_COMMANDS = {
     },
   }),
 
-  /** From here on only its site ends it. */
+  /** Marks a queued command as taken by its site. From then on, only that site can end the command. */
   'queue-take': meshRow({ id: ulid })({
     level: FLEETS,
     by: ITS_SITE,
@@ -55,7 +55,7 @@ export const QUEUE_COMMANDS = {
   'queue-end': meshRow({ id: ulid, ...endFields })({
     level: FLEETS,
     by: ITS_SITE,
-    // The site's leader proposes it again.
+    // A recovery may drop this command, because the site's leader proposes it again.
     uncommitted: 'dropped',
     apply(state, { id, ...end }) {
       const queued = openOf(state, id)
@@ -63,11 +63,11 @@ export const QUEUE_COMMANDS = {
     },
   }),
 
-  /** A cancel, or the expiry. */
+  /** Ends a queued command that was cancelled or has expired. */
   'queue-drop': meshRow({ id: ulid, ...endFields })({
     level: FLEETS,
     by: OPERATOR,
-    // The operator may have been told that it is cancelled.
+    // A recovery applies the entry, because the operator may have been told that the command is cancelled.
     uncommitted: 'applied',
     apply(state, { id, ...end }) {
       const queued = openOf(state, id)
@@ -78,7 +78,7 @@ export const QUEUE_COMMANDS = {
   }),
 }
 
-/** A site without peers never ends what it has taken. */
+/** Whether a queued command may be dropped: its site has not taken it, or has no peers left that could end it. */
 export const mayDrop = (state: MeshState, { isTaken, site }: Queued): boolean =>
   !isTaken || peersOfSite(state, site).length === 0
 

@@ -13,7 +13,10 @@ import { reasonAt } from '../refusals.ts'
 import { disks } from '../vm-spec.ts'
 
 export const RECOVERIES = {
-  /** A grant that a host holds. It proves a take that this log may have lost. The higher home wins. */
+  /**
+   * Presents a grant that a host holds. The grant proves a take that this log may have lost. The home with the higher
+   * epoch wins.
+   */
   'present-grant': meshRow({ peer: peerId, generation, vm: vmId, epoch, disks })({
     by: itself('peer'),
     uncommitted: 'applied',
@@ -25,10 +28,11 @@ export const RECOVERIES = {
       const move = state.moves[vm]
       if (move === undefined || compareHomes(move.epoch, held) >= 0) return ok(undefined)
       if (move.state !== 'intended') return ok(undefined)
-      // The peer took this move, or a later one that the log has lost. Either way it is over.
+      // The peer has taken this move, or a later move that the log has lost. Either way, this move is over.
       if (move.host === peer) {
         Object.assign(move, { state: 'taken', disks: captured })
-        // A generation of this log that gave way had the take: `takenEpoch` must give the epoch of the grant.
+        // The take may have been in a generation of this log that has since been replaced. Record that generation, so
+        // that `takenEpoch` gives the grant's epoch.
         if (level >= MOVES_ACROSS_RECOVERIES && held[0] > 0) move.generation = held[0]
       } else
         Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'later-move' }, level), spec: '' })
@@ -36,23 +40,27 @@ export const RECOVERIES = {
     },
   }),
 
-  /** The host has presented all its grants. */
+  /** Records that a host has presented all its grants. */
   presented: meshRow({ peer: peerId, generation })({
     by: itself('peer'),
     uncommitted: 'dropped',
     apply: (state, command) => ok(heard(state, command.peer, command.generation)),
   }),
 
-  /** A site's group was recovered. STALE: another generation is registered, and this one gives way. */
+  /**
+   * Registers the generation of a site's recovered group. STALE means that another generation is registered, to which
+   * the proposed generation must give way.
+   */
   'site-generation': meshRow(siteGeneration)({
     level: SITE_GENERATIONS,
-    // The leader of the site's group: a peer of the site, or the one that recovered the group from its copy.
+    // The proposer is the leader of the site's group: a peer of the site, or the peer that has recovered the group from
+    // its log copy.
     by: {
       role: 'home',
       allows: ({ site, member }, proposal) =>
         site === proposal.site || (member !== '' && peerOf(member) === proposal.from),
     },
-    // The site's leader proposes it again.
+    // A recovery may drop this command, because the site's leader proposes it again.
     uncommitted: 'dropped',
     apply: register,
   }),

@@ -13,17 +13,23 @@ import { isLimited, type Limits, NO_GRANTS } from '../site-rights.ts'
 
 const grant = tagged({
   trust: record({}),
-  /** Without `role` it has none there. */
+  /** Gives the limited site a role at another site. Without `role`, its role there is removed. */
   role: record({ site: name, role: optional(oneOf(...ROLES)) }),
   network: record({ id: ulid, isMember: boolean }),
 })
 export type Grant = Of<typeof grant>
 
-/** A command that takes rights away must not be lost in a recovery. */
+/**
+ * The shared settings of these commands. A recovery applies them, because a command that takes rights away must not be
+ * lost.
+ */
 const OF_ADMIN = { level: SITE_RIGHTS, by: OPERATOR, uncommitted: 'applied' } as const
 
 export const SITE_RIGHTS_COMMANDS = {
-  /** The site stays on the networks that it uses. Its tokens are revoked, and its operators keep their roles only there. */
+  /**
+   * Makes a site limited. The site stays on the networks that it uses. Its tokens are revoked, and its operators keep
+   * their roles only at that site.
+   */
   'site-limit': meshRow({ site: optional(siteId) })({
     ...OF_ADMIN,
     apply(state, { site: id }) {
@@ -60,7 +66,7 @@ export const SITE_RIGHTS_COMMANDS = {
   }),
 }
 
-/** Without limits the site is trusted. */
+/** Sets a site's limits. A site without limits is trusted. */
 export function setLimits(state: MeshState, id: string, limits: Limits | undefined): void {
   const known = state.sites[id]
   if (known === undefined) return
@@ -82,7 +88,10 @@ function granted(state: MeshState, limits: Limits | undefined, given: Grant): Ou
   return ok({ ...limits, grants: role === undefined ? others : [...others, { role, site }] })
 }
 
-/** Nobody keeps more than the site that has admitted it. */
+/**
+ * Revokes a newly limited site's tokens and narrows its operators' rights, so that nobody keeps more rights than the
+ * site that admitted them.
+ */
 function narrowAdmitted(state: MeshState, site: string, siteName: string): void {
   const isOfSite = ({ issuer }: { readonly issuer: string }): boolean => state.peers[issuer]?.site === site
   for (const token of Object.values(state.tokens).filter(isOfSite))

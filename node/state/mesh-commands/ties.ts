@@ -1,4 +1,7 @@
-/** The members of groups that are `apart` or `together` by site. A member is where its home is, so moves need no entry here. */
+/**
+ * The command that records the members of groups that are `apart` or `together` by site. A member's site is its home,
+ * so a move needs no entry here.
+ */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { vmId } from '../../../protocols/ids.ts'
 import { TIED_VMS_MAX } from '../../../protocols/limits.ts'
@@ -10,11 +13,14 @@ import { HOME } from '../proposers.ts'
 import { brokenAtSite } from '../ties.ts'
 
 export const TIES = {
-  /** Replaces the VM's rules by site. `isNew`: it is about to be created, and is refused if its site would break one. */
+  /**
+   * Replaces a VM's placement rules by site. `isNew` marks a VM that is about to be created, which is refused if its
+   * site would break a rule.
+   */
   'vm-ties': meshRow({ vm: vmId, ...tiedFields, isNew: boolean })({
     level: PLACEMENT,
     by: HOME,
-    // The leader of the VM's site proposes it again.
+    // A recovery may drop this command, because the leader of the VM's site proposes it again.
     uncommitted: 'dropped',
     apply(state, { isNew, name, ties, vm: id }) {
       if (ties.length === 0) return ok(void delete state.tied?.[id])

@@ -1,6 +1,7 @@
 /**
- * Tokens for the status endpoints of all peers, in the state of the mesh's group. Once a mesh has had one, its endpoints answer no
- * request without (node/features/mesh/viewer-tokens.ts), so revoking the last one does not open them: `viewerTokens` stays, if empty.
+ * Commands for viewer tokens, which give access to the status endpoints of all peers. Once a mesh has had such a token,
+ * its endpoints answer no request without a token (node/features/mesh/viewer-tokens.ts). Revoking the last token does
+ * not open them again, because `viewerTokens` stays in the state even if it is empty.
  */
 import { VIEWER_TOKENS } from '../../../protocols/features.ts'
 import { ulid } from '../../../protocols/ids.ts'
@@ -11,7 +12,10 @@ import { hasEnded, viewerTokenFields, wallMs } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 
 export const VIEWERS = {
-  /** An ended token makes room for a new one, and leaves it its name. */
+  /**
+   * Creates a viewer token. It replaces an expired or revoked token that has the same name, or the oldest such token if
+   * the list is full.
+   */
   'viewer-token-create': meshRow({ ...viewerTokenFields, nowMs: wallMs })({
     level: VIEWER_TOKENS,
     by: itself('issuer'),
@@ -35,7 +39,7 @@ export const VIEWERS = {
   'viewer-token-revoke': meshRow({ id: ulid })({
     level: VIEWER_TOKENS,
     by: OPERATOR,
-    // It ends no grant, and a leaked token must not open anything again.
+    // A recovery applies a revocation, because it ends no grant, and a leaked token must not become valid again.
     uncommitted: 'applied',
     apply({ viewerTokens: all = {} }, { id }) {
       const found = all[id]

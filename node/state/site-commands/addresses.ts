@@ -1,6 +1,7 @@
 /**
- * Commands of the site's pool of addresses (../networks.ts). An address is committed before any entry gives it to a VM: a recovery applies
- * a `vm-create` that may never have been committed, and the lost log may have another one in its place.
+ * Commands of the site's pool of addresses (../networks.ts). An address is committed before any entry gives it to a VM:
+ * a recovery applies a `vm-create` that may never have been committed, and the lost log may have another entry in its
+ * place.
  */
 import { NETWORKS } from '../../../protocols/features.ts'
 import { ulid, vmId } from '../../../protocols/ids.ts'
@@ -17,7 +18,10 @@ import { busy, noVm } from './checks.ts'
 const OF_LEADER = { level: NETWORKS, by: VOTER, uncommitted: 'dropped' } as const
 
 export const ADDRESS_COMMANDS = {
-  /** Opens the pool of this generation, or ends its issuing by an earlier generation of the mesh's log. */
+  /**
+   * Opens the address pool of the site's current generation, or stops the pool from issuing under an earlier generation
+   * of the mesh's log.
+   */
   'pool-open': siteRow(poolFields)({
     ...OF_LEADER,
     apply(state, next) {
@@ -29,7 +33,7 @@ export const ADDRESS_COMMANDS = {
     },
   }),
 
-  /** Drops the addresses of deleted networks, and returns that the mesh's log has. */
+  /** Forgets the addresses of deleted networks, and the returned addresses that the mesh's log has recorded. */
   'pool-forget': siteRow({ networks: list(ulid, 2 * NETWORKS_MAX), returns: issuedAddresses })({
     ...OF_LEADER,
     apply({ pool }, { networks, returns }) {
@@ -42,7 +46,7 @@ export const ADDRESS_COMMANDS = {
     },
   }),
 
-  /** STALE when another entry has taken the address, or the pool has changed. */
+  /** Issues an address to a holder. Fails with STALE if another entry has taken the address, or the pool has changed. */
   'address-issue': siteRow({ pool: ulid, meshGeneration: generation, held: issuedAddress, holder: text(64) })(
     {
       ...OF_LEADER,
@@ -64,7 +68,7 @@ export const ADDRESS_COMMANDS = {
     },
   ),
 
-  /** For addresses that no VM has. Those of a VM are released with it. */
+  /** Releases addresses that no VM has. A VM's addresses are released when the VM is deleted. */
   'addresses-release': siteRow({ addresses: issuedAddresses })({
     ...OF_LEADER,
     by: OPERATOR,

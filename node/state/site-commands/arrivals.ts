@@ -18,9 +18,12 @@ import { brokenAtHost } from '../ties.ts'
 import { whyNotBrought } from '../volumes.ts'
 
 export const ARRIVALS = {
-  /** Keeps a name and room for a VM that moves to this site. A newer move of the VM replaces the reservation of an older one. */
+  /**
+   * Reserves a name and capacity for a VM that moves to this site. A newer move of the VM replaces the reservation of
+   * an older move.
+   */
   reserve: siteRow(reservationFields)({
-    // A destination renews its reservation.
+    // Besides voters, the destination host may propose it, to renew its reservation.
     by: { role: 'voter', allows: ({ host }, { from, isVoter }) => isVoter || host === from },
     uncommitted: 'applied',
     apply(state, reservation, { level }) {
@@ -41,7 +44,7 @@ export const ARRIVALS = {
     },
   }),
 
-  /** `keepsName`: frees only the room, because the VM may still arrive. */
+  /** Deletes a reservation. With `keepsName` it frees only the capacity, because the VM may still arrive. */
   unreserve: siteRow({ m: ulid, vm: vmId, keepsName: since(MOVES_ACROSS_RECOVERIES, optional(boolean)) })({
     by: VOTER,
     uncommitted: 'dropped',
@@ -54,7 +57,10 @@ export const ARRIVALS = {
     },
   }),
 
-  /** The mesh's log has named a host of this site as the VM's new host; its room was reserved before. */
+  /**
+   * Adds a VM after the mesh's log has named a host of this site as its new host. Its capacity was reserved before, and
+   * is not checked.
+   */
   'vm-adopt': siteRow(
     withVmRecord({
       m: ulid,
@@ -65,9 +71,9 @@ export const ARRIVALS = {
       host: peerId,
       epoch,
       wanted,
-      /** The VM gets a new name if its own is taken, which can happen after a recovery. */
+      /** Whether to rename the VM if its name is taken, which can happen after a recovery. */
       renames: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
-      /** Of a VM that comes from a lost site. */
+      /** The origin of the disks of a VM that comes from a lost site. */
       origin: since(PAIRS, optional(origin)),
     }),
   )({
@@ -76,7 +82,8 @@ export const ARRIVALS = {
     apply(state, { m, vm: id, renames = false, ...vm }) {
       if (state.reservations[id]?.m === m) delete state.reservations[id]
       const known = state.vms[id]?.epoch ?? deletedUnder(state, id)
-      // An older epoch is from an earlier stay of the VM here, even when this log has lost its departure.
+      // Only a record with an older epoch is replaced. Such a record is from an earlier stay of the VM here, even if
+      // this log has lost its departure.
       if (known !== undefined && compareEpochs(known, vm.epoch) >= 0) return ok(known)
       const invitation = state.invitations?.[id]
       if (invitation !== undefined) invitation.isUsed = true
@@ -86,7 +93,10 @@ export const ARRIVALS = {
     },
   }),
 
-  /** After a recovery: a grant that a host holds and this log may have lost (recovery.ts). The highest epoch wins. */
+  /**
+   * Presents, after a recovery, a grant that a host holds and that this log may have lost (recovery.ts). The highest
+   * epoch wins.
+   */
   'present-grant': siteRow(
     withVmRecord({
       generation,
@@ -105,12 +115,14 @@ export const ARRIVALS = {
     apply(state, { generation: presentedIn, vm: id, ...vm }, { level }) {
       const known = state.vms[id]
       if (presentedIn !== generationOf(state)) return ok(known?.epoch ?? vm.epoch)
-      // A log that was never recovered has lost nothing, whatever another generation gave before it gave way.
+      // A log that was never recovered has lost nothing, so its records win over any grant from a rival generation that
+      // lost to it.
       const isComplete = generationOf(state) === 0 && level >= MOVES_ACROSS_RECOVERIES
       // A change of disks keeps the epoch, and the recovered log may have lost it. So the host's list of disks replaces the log's.
       const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
       if (isOwn && level >= TRANSITIONS && isUnheard(state, vm.host)) known.spec = withDisksOf(vm, known)
-      // With a tombstone: the grant was presented before the host deleted the VM, and applied after.
+      // A tombstone counts too: the grant may have been presented before the host deleted the VM, and be applied
+      // afterwards.
       for (const held of [deletedUnder(state, id), known?.epoch])
         if (held !== undefined && (isComplete || compareEpochs(held, vm.epoch) >= 0)) return ok(held)
       const deleting = vm.deleting || known?.deleting === true
@@ -120,6 +132,9 @@ export const ARRIVALS = {
   }),
 }
 
-/** A VM that runs here already needs no room, but its name may be taken. No two VMs of a site share ten letters of their ULIDs. */
+/**
+ * Returns the VM's name, with the end of its id appended if the name is taken. A VM that already runs here cannot be
+ * refused. No two VMs of a site share the last ten letters of their ULIDs.
+ */
 const freeName = (state: SiteState, vm: VmId, own: string): string =>
   nameTaken(state, vm, own) === undefined ? own : `${own.slice(0, 52)}-${vm.slice(-10).toLowerCase()}`

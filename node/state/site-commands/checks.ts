@@ -1,4 +1,7 @@
-/** What the rows of a site's commands share: checks, and refusals whose bytes the group keeps. */
+/**
+ * The checks and refusals that a site's commands share. The group stores these refusals, so their bytes must not
+ * change.
+ */
 import type { Epoch } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'

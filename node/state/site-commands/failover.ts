@@ -1,6 +1,6 @@
 /**
- * Commands about synchronous copies (protocols/pairs.ts). The host's terms that disarm a VM compete with the standby's take, and the first
- * one in the log wins.
+ * Commands about synchronous copies (protocols/pairs.ts). A host's `pair-set` that disarms a VM competes with the
+ * standby's `pair-take`, and the first of them in the log wins.
  */
 import { nextPlacement } from '../../../protocols/epoch.ts'
 import { PAIRS } from '../../../protocols/features.ts'
@@ -21,11 +21,14 @@ import { brokenAtHost } from '../ties.ts'
 import { deviceTaken } from '../devices.ts'
 
 export const PAIR_COMMANDS = {
-  /** Only terms that arm can be refused for their content: a guest may be waiting for the others. */
+  /**
+   * Sets the state of a VM's pair. Only arming can be refused for lack of capacity, because a guest may be waiting for
+   * any other change.
+   */
   'pair-set': siteRow({ vm: vmId, ...PAIR_TERMS, generation: siteGeneration })({
     level: PAIRS,
     by: HOST,
-    // The VM's host proposes its newest terms again.
+    // A recovery may drop this command, because the VM's host proposes the pair's newest state again.
     uncommitted: 'dropped',
     apply(state, { vm: id, ...terms }) {
       const vm = state.vms[id]
@@ -41,8 +44,9 @@ export const PAIR_COMMANDS = {
   }),
 
   /**
-   * The standby takes the VM, which goes on from its copy; the earlier host becomes the standby. `n`: the terms whose lease has ended.
-   * `disks` and `origin` are those of the point from which the copy was made. `force`: an operator has decided, which is unsafe.
+   * The standby takes over the VM, which continues from its synchronous copy, and the earlier host becomes the standby.
+   * `n` is the number of the `pair-set` whose lease has ended. `disks` and `origin` come from the recovery point from
+   * which the copy was made. `force` means that an operator has decided, which is unsafe.
    */
   'pair-take': siteRow({ vm: vmId, ...ARMING, host: peerId, disks, origin, force: optional(boolean) })({
     level: PAIRS,

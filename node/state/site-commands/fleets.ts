@@ -1,4 +1,7 @@
-/** The commands for a site's fleets (../site-fleets.ts). A VM and its place in the fleet change in the same entry. */
+/**
+ * The commands for a site's fleets (../site-fleets.ts). A VM and its member record in the fleet change in the same
+ * entry.
+ */
 import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
 import { name, vmId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
@@ -18,7 +21,10 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { whyNotHeld } from '../volumes.ts'
 import { keepDevices } from '../devices.ts'
 
-/** `seen`: what the leader has read. The VM has this `renewal` afterwards, or none. */
+/**
+ * A fleet's change of a VM. It is refused unless the VM still matches `seen`, which the leader has read. Afterwards the
+ * VM has this `renewal` (disk update), or none.
+ */
 const vmChange = record({
   id: vmId,
   seen: record({ spec: specText, wanted, askedMs: agreedMs }),
@@ -60,7 +66,7 @@ export const FLEET_ENTRIES = {
     },
   }),
 
-  /** The mesh has deleted the fleet, and the site has no VM of it. */
+  /** Deletes the site's record of a fleet that the mesh has deleted, and of which the site has no VM. */
   'fleet-forget': siteRow({ name, version: fleetVersion })({
     level: LAST_COPIES,
     by: VOTER,

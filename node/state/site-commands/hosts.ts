@@ -12,7 +12,7 @@ import { generation, heard } from '../recovery.ts'
 import { hostFields } from '../site.ts'
 
 export const HOSTS = {
-  /** A host commits its capacity. Placement never exceeds it. */
+  /** Records a host's capacity, which placement never exceeds. */
   'host-commit': siteRow(hostFields)({
     by: itself('id'),
     uncommitted: 'applied',
@@ -28,7 +28,10 @@ export const HOSTS = {
     },
   }),
 
-  /** An operator changes labels. Of this and the host's configuration, the one that changed a key last decides. */
+  /**
+   * Changes a host's labels for an operator. If this command and the host's configuration both set a key, the later
+   * change wins.
+   */
   'host-label': siteRow({ host: peerId, set: hostFields.labels, remove: list(text(63), LABELS_MAX) })({
     level: PLACEMENT,
     by: OPERATOR,
@@ -46,7 +49,10 @@ export const HOSTS = {
     },
   }),
 
-  /** A removed peer takes no VMs. It keeps its VMs and grants, and still has to present the grants after a recovery. */
+  /**
+   * Deletes the host record of a removed peer, so that it gets no more VMs. The peer keeps its VMs and grants, and
+   * still has to present the grants after a recovery.
+   */
   'host-leave': siteRow({ host: peerId })({
     by: VOTER,
     uncommitted: 'dropped',
@@ -58,7 +64,7 @@ export const HOSTS = {
     },
   }),
 
-  /** A site that names signers lets a peer or a VM in. */
+  /** Invites a peer or a VM into a site that names signers. */
   invite: siteRow({
     id: text(64),
     nowMs: invitationFields.untilMs,
@@ -68,7 +74,8 @@ export const HOSTS = {
     by: OPERATOR,
     uncommitted: 'applied',
     apply(state, { id, nowMs, ...invitation }) {
-      // A host may be shipped for weeks between its join and its first start. Only the ids of VMs have a hyphen.
+      // Only expired invitations of VMs, whose ids have a hyphen, are dropped. A host may be in transit for weeks
+      // between its join and its first start.
       const kept = Object.entries(state.invitations ?? {}).filter(
         ([key, { untilMs }]) => key !== id && (nowMs <= untilMs || !key.includes('-')),
       )
@@ -77,14 +84,14 @@ export const HOSTS = {
     },
   }),
 
-  /** After a recovery: the host has presented all its grants. */
+  /** Records that a host has presented all its grants after a recovery. */
   presented: siteRow({ host: peerId, generation })({
     by: itself('host'),
     uncommitted: 'dropped',
     apply: (state, command) => ok(heard(state, command.host, command.generation)),
   }),
 
-  /** Peers of other sites that keep a copy of this log (protocols/roles/copies.ts). */
+  /** Sets the peers of other sites that keep a copy of this log (protocols/roles/copies.ts). */
   copies: siteRow({ peers: list(peerId, COPIES) })({
     level: SITE_COPIES,
     by: VOTER,
@@ -92,7 +99,7 @@ export const HOSTS = {
     apply: (state, { peers }) => ok(void (state.copies = peers)),
   }),
 
-  /** The site's witness in another site, or none. */
+  /** Sets the site's witness at another site. Without `peer`, it removes the witness. */
   'site-witness': siteRow({ peer: optional(peerId) })({
     level: PAIRS,
     by: OPERATOR,
@@ -113,7 +120,10 @@ export const relabelled = (
 ): Labels =>
   Object.fromEntries(Object.entries({ ...labels, ...set }).filter(([key]) => !remove.includes(key)))
 
-/** Applies what has changed in a configuration. Keys beyond the bound are left out, because the capacity has to be committed. */
+/**
+ * Applies the changes between two configurations to a host's labels. Labels beyond LABELS_MAX are dropped instead of
+ * refused, because the host's capacity must still be committed.
+ */
 function reconfigured(present: Labels, before: Labels, after: Labels): Labels {
   const set = Object.fromEntries(Object.entries(after).filter(([key, value]) => before[key] !== value))
   const remove = Object.keys(before).filter((key) => !Object.hasOwn(after, key))

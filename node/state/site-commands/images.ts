@@ -1,5 +1,5 @@
 /**
- * The names of a site's images, as its group agrees on them:
+ * Commands for the names of a site's images. A name has these states:
  *
  *   free ──image-name──▶ stands for an image ──image-name, replaces──▶ stands for another; the one before is an older version
  *                                 └──image-rename──▶ free, or another name with the same versions, or without one of them
@@ -17,7 +17,7 @@ export const IMAGES = {
   'image-name': siteRow({
     name: imageName,
     ...imageVersion,
-    /** The name is given to another image, and keeps the one that it had as an older version. */
+    /** Whether the name may be given to another image. Its previous image then becomes an older version. */
     replaces: since(IMAGE_VERSIONS, optional(boolean)),
   })({
     by: OPERATOR,
@@ -37,8 +37,8 @@ export const IMAGES = {
   }),
 
   /**
-   * Without a new name the old one is removed, with all versions, or only the older version `image`. VMs keep the images
-   * that they were created from.
+   * Renames an image to `becomes`. Without a new name, it removes the name with all its versions, or only the older
+   * version `image`. VMs keep the images that they were created from.
    */
   'image-rename': siteRow({ name: imageName, becomes: optional(imageName), image: optional(imageId) })({
     level: IMAGE_VERSIONS,
@@ -46,7 +46,7 @@ export const IMAGES = {
     uncommitted: 'dropped',
     apply({ images }, { name, becomes, image }) {
       const known = images[name]
-      // Repeated: it was carried out before.
+      // An unknown name is no error, because the command may be a repetition.
       if (known === undefined) return ok(undefined)
       if (image !== undefined) {
         const { older = [], ...newest } = known

@@ -37,7 +37,7 @@ import { brokenAtHost } from '../ties.ts'
 import { whyNotHeld, whyNotTakenAlong } from '../volumes.ts'
 
 export const MOVES = {
-  /** `epoch` and `wanted` as they were when the move started: refused if either has changed since. */
+  /** Marks a VM as moving. It is refused if the VM's `epoch` or `wanted` has changed since the move started. */
   'vm-move': siteRow({
     m: ulid,
     vm: vmId,
@@ -46,7 +46,7 @@ export const MOVES = {
     epoch,
     wanted,
     named,
-    /** The spec that the VM gets with the take, if its bridges have other names there. */
+    /** The spec that the VM gets with the take, if its bridges have other names at the destination. */
     spec: since(CHANGED_SPECS, optional(specText)),
   })({
     by: HOST,
@@ -66,7 +66,8 @@ export const MOVES = {
         return failed({ code: 'STALE', what, expected: command.wanted, found: vm.wanted })
       }
       if (host === vm.host) return refuse({ say: 'there-already' })
-      // Inside the site the move itself takes up the room; another site's group has reserved it.
+      // Inside the site, this command itself reserves the capacity. For a move to another site, that site's group has
+      // reserved it.
       const refused =
         whyNotHeld(state, vm.id, { spec: spec ?? vm.spec }) ??
         (state.hosts[host]
@@ -91,7 +92,8 @@ export const MOVES = {
       const stale = staleOffer(state, { ...vm.move, name: vm.name }, command)
       if (stale !== undefined) return failed(stale)
       noteDeparture(state, vm, level)
-      // The two hosts of a pair change places. These terms are of an earlier epoch from here on, and only name the next standby.
+      // If the VM moves to its standby, the two hosts swap roles. The pair's record is then of an earlier epoch, and
+      // only names the next standby.
       if (vm.pair?.standby === host) vm.pair.standby = vm.host
       vm.host = host
       delete vm.releasing
@@ -104,20 +106,23 @@ export const MOVES = {
     },
   }),
 
-  /** Ok: the move is not taken, and never will be under that epoch. MOVE_TAKEN: the take came first. */
+  /**
+   * Cancels a move. Success means that the move is not taken, and never will be under that epoch. MOVE_TAKEN means that
+   * the take came first.
+   */
   'vm-move-cancel': siteRow({
     m: ulid,
     vm: vmId,
     epoch,
     why: text(300),
     ...begun,
-    /** As in the mesh's `move-cancel`. */
+    /** `force` and `host` have the same meaning as in the mesh's `move-cancel`. */
     force: since(FORCED_CANCELS, optional(boolean)),
     host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
   })({
-    // Any peer may ask about a move that is over; cancelling the current one is for its source. For a lost source another peer
-    // clears the mark of a move that no host of this site can take (node/features/vms/lost-source.ts), by force only if its
-    // destination was removed.
+    // Any peer may ask about a move that is over, but only the source may cancel the current move. If the source is
+    // lost, another peer may clear a move that no host of this site can take (node/features/vms/lost-source.ts). That
+    // peer may use force only if the destination was removed.
     by: {
       role: 'host',
       allows: ({ vm, m, force }, { from, mesh, state }) => {
@@ -137,14 +142,16 @@ export const MOVES = {
       const isTaken = vm.ended?.m === m && vm.ended.how === 'taken'
       if (isTaken || (marked === undefined && compareEpochs(vm.epoch, command.epoch) > 0))
         return failed({ code: 'MOVE_TAKEN', vm: vm.name, by: vm.host })
-      // For a move to another site the mesh's log decides whether a lost generation took it: the mark here proves nothing.
+      // For a move to another site, the mesh's log decides whether a lost generation took it. The VM's `move` in this
+      // log proves nothing.
       const leavesSite =
         marked !== undefined && state.hosts[marked.host] === undefined && !isUnheard(state, marked.host)
       const host = marked?.host ?? command.host
       if (vm.ended?.m !== m && !leavesSite && isUncertain(state, command, host)) {
         if (command.force !== true)
           return failed({ code: 'UNCERTAIN', vm: vm.name, group: 'site', host: host ?? '' })
-        // The new epoch is above any that a lost take gave, so that copy of the VM ends as soon as its host hears of this one.
+        // The new epoch is above any epoch that a lost take gave, so the destination's copy of the VM ends as soon as
+        // its host learns the new epoch.
         vm.epoch = nextPlacement(vm.epoch, generationOf(state))
         delete vm.move
         vm.ended = { m, how: 'cancelled', why, unsafe: true }
@@ -155,7 +162,10 @@ export const MOVES = {
     },
   }),
 
-  /** The mesh's log has forced a new epoch for the VM's home: the VM stays, and continues under that epoch. */
+  /**
+   * Raises a VM's epoch after a forced cancel in the mesh's log has given its home a new epoch. The VM stays, and
+   * continues under that epoch.
+   */
   'vm-raise': siteRow({ vm: vmId, epoch })({
     level: FORCED_CANCELS,
     by: HOST,
@@ -169,7 +179,10 @@ export const MOVES = {
     },
   }),
 
-  /** Another system has moved the workload of a driver program, which has no disks. It is there already, so no room is asked for. */
+  /**
+   * Records that an external system has moved a driver program's workload, which has no disks. The workload is already
+   * on the new host, so capacity is not checked.
+   */
   'vm-migrated': siteRow({ vm: vmId, host: peerId, epoch })({
     level: STACKS,
     by: HOST,
@@ -187,7 +200,10 @@ export const MOVES = {
     },
   }),
 
-  /** `home`: the epoch of the VM's new home, for a log that was recovered from before the move. */
+  /**
+   * Deletes the record of a VM that has moved to another site. `home` is the epoch of its new home, which proves the
+   * move to a log that was recovered from before it.
+   */
   'vm-left': siteRow({ m: ulid, vm: vmId, home: since(MOVES_ACROSS_RECOVERIES, optional(epoch)) })({
     by: HOST,
     uncommitted: 'dropped',

@@ -11,17 +11,20 @@ import { generationOf } from '../recovery.ts'
 const sizeOf = ({ steps }: PlanDraft): number => Math.max(1, steps.length)
 
 export const PLAN_COMMANDS = {
-  /** Plans that have ended make room: those of over a week ago, and then the oldest. */
+  /**
+   * Stores a new plan. It deletes plans that ended over a week ago, and then the oldest ended plans if the limit on
+   * steps requires it.
+   */
   'plan-start': siteRow({ plan: planDraft, atMs: wallMs })({
     level: PLANS,
     by: OPERATOR,
-    // A recovery cancels every plan.
+    // A recovery may drop this command, because it cancels every plan anyway.
     uncommitted: 'dropped',
     apply(state, { atMs, plan }, { level }) {
       if (state.plans?.[plan.id] !== undefined) return ok(undefined)
       const old = Object.values(state.plans ?? {})
       const open = old.filter(({ endedMs }) => endedMs === undefined)
-      // Two of them would count on the same room.
+      // Only one rebalancing may run at a time, because two would count on the same free capacity.
       const rebalances = level >= PLACEMENT && plan.kind === 'rebalance'
       const rival = rebalances ? open.find(({ kind }) => kind === plan.kind) : undefined
       if (rival !== undefined) return failed({ code: 'BUSY', vm: plan.subject, by: rival.id })
@@ -55,7 +58,7 @@ export const PLAN_COMMANDS = {
     },
   }),
 
-  /** The leader then cancels the jobs of the steps that have begun. */
+  /** Cancels a plan and its pending steps. The leader then cancels the jobs of the steps that have begun. */
   'plan-cancel': siteRow({ id: ulid, atMs: wallMs })({
     level: PLANS,
     by: OPERATOR,

@@ -17,7 +17,10 @@ import { brokenAtHost } from '../ties.ts'
 import { loseVolumes, whyNotKept } from '../volumes.ts'
 
 export const POINT_COMMANDS = {
-  /** The VM gets other disks on its host. The new epoch ends its guest, and the new origin makes its disks stale. */
+  /**
+   * Reverts a VM to a recovery point on its present host. The new epoch ends its guest, and the new origin makes its
+   * disks stale.
+   */
   'vm-restore': siteRow({ vm: vmId, epoch, spec, disks, origin })({
     level: POINTS,
     by: OPERATOR,
@@ -44,8 +47,9 @@ export const POINT_COMMANDS = {
   }),
 
   /**
-   * An operator takes the VM from its host by force, which is unsafe: that host may still run it. When it returns, the higher epoch ends
-   * its guest, and its disks stay as a kept copy. A move inside the site ends. One to another site may be taken already.
+   * Takes a VM from its host by force, on an operator's order. This is unsafe, because that host may still run the VM.
+   * When the host returns, the higher epoch ends its guest, and its disks stay as a kept copy. A move inside the site
+   * is cancelled. During a move to another site the command is refused, because that move may already be taken.
    */
   'vm-failover': siteRow({ vm: vmId, epoch, host: peerId, spec, disks, origin })({
     level: POINTS,
@@ -76,7 +80,7 @@ export const POINT_COMMANDS = {
     },
   }),
 
-  /** The rule for VMs whose spec has none. */
+  /** Sets the site's protection rule, which applies to VMs whose spec has no rule. */
   'site-protect': siteRow({ protect: optional(protectionText), basis })({
     level: POINTS,
     by: OPERATOR,

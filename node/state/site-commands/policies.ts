@@ -9,7 +9,7 @@ import { OPERATOR, VOTER } from '../proposers.ts'
 import { basis, whyOutdated } from '../basis.ts'
 
 export const POLICY_COMMANDS = {
-  /** The same keys again make no version. */
+  /** Stores a new version of the site's policy. An unchanged policy makes no new version. */
   'site-policy': siteRow({ ...policyFields, basis })({
     level: PLACEMENT,
     by: OPERATOR,

@@ -11,7 +11,7 @@ import type { SiteState } from '../site.ts'
 
 const ticketField = { queued: since(FLEETS, optional(ticket)) }
 
-/** The same row of a command for a VM, which may carry a ticket. */
+/** Wraps the row of a VM's command so that it can carry out a queued command, whose ticket it then checks and records. */
 export const queueable = <Row extends AnyRow<SiteState>>(
   row: Row,
 ): Row & { readonly fields: typeof ticketField } => ({
@@ -34,7 +34,7 @@ export const queueable = <Row extends AnyRow<SiteState>>(
 })
 
 export const QUEUE_VERDICTS = {
-  /** A queued command was refused, or had nothing to change. An earlier verdict stays. */
+  /** Records that a queued command was refused, or had nothing to change. It does not overwrite an earlier verdict. */
   'queue-settle': siteRow({ id: ulid, fault: optional(fault) })({
     level: FLEETS,
     by: VOTER,

@@ -20,7 +20,10 @@ import {
 } from '../sleep.ts'
 
 export const SLEEP_COMMANDS = {
-  /** Begins a job. `isSilent`: the host does not answer, so a wake is tried although it has not gone to sleep. */
+  /**
+   * Begins a job that puts a host to sleep or wakes it. `isSilent` means that the host does not answer, so a wake is
+   * tried although the host has not gone to sleep.
+   */
   'sleep-order': siteRow({ host: peerId, job: record(sleepOrder), isSilent: boolean, atMs: wallMs })({
     level: PLACEMENT,
     by: OPERATOR,
@@ -52,7 +55,10 @@ export const SLEEP_COMMANDS = {
     },
   }),
 
-  /** What the host or the leader has done or seen. `isWoken`: the host answers after a packet was sent, or a hook has run. */
+  /**
+   * Records the progress of a sleep or wake, as the host or the leader reports it. `isWoken` says whether the host
+   * answered after a wake packet or hook.
+   */
   'sleep-step': siteRow({
     host: peerId,
     turn: integer(0, 2 ** 52),
@@ -81,7 +87,7 @@ export const SLEEP_COMMANDS = {
     },
   }),
 
-  /** A host that is stopping cannot be held back. */
+  /** Cancels a sleep or wake job. It is refused once the host is stopping. */
   'sleep-cancel': siteRow({ host: peerId, id: ulid, atMs: wallMs })({
     level: PLACEMENT,
     by: OPERATOR,
@@ -99,7 +105,10 @@ export const SLEEP_COMMANDS = {
   }),
 }
 
-/** Two hosts that leave together would each count on the other. */
+/**
+ * Returns the host whose sleep or wake in progress keeps `host` from going to sleep. Two hosts that left together would
+ * each count on the other.
+ */
 export function inTheWay({ sleep = {} }: SiteState, host: PeerId): PeerId | undefined {
   const own = sleep[host]?.state ?? 'awake'
   if (own !== 'awake') return own === 'asleep' ? undefined : host
@@ -112,7 +121,7 @@ function afterWake(state: SleepRecord['state'], isSilent: boolean): SleepRecord[
   return isSilent || state === 'missing' ? 'missing' : 'awake'
 }
 
-/** Also ends the jobs that this state decides. */
+/** Moves a host's sleep record to a new state, and ends the jobs that this state decides. */
 function enter(own: SleepRecord, to: SleepRecord['state'], atMs: number, why: string): void {
   const isUndone =
     (own.state === 'leaving' || own.state === 'stopping') && (to === 'awake' || to === 'missing')

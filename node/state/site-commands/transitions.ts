@@ -1,14 +1,15 @@
 /**
- * The one entry by which a VM of the site gets other disks or another host. Its `step` says by what right, and where the VM goes on.
- * What depends on the disks is settled here, in the same way for every step:
+ * The single log entry by which a VM of the site gets other disks or another host. Its `step` says by what right, and
+ * where the VM continues. Everything that depends on the disks is settled here, in the same way for every step:
  *
- *   version   a spec that was made from an earlier version of the record is refused
- *   spec      it describes the disks from which the VM goes on
- *   volumes   one that these disks lack is lost, and keeps its name; one that they bring gets a free name
- *   renewal   it ends with the spec for which it was made
- *   fleet     its checks count for nothing until the site's leader has compared the disks with the revision
+ *   version   a spec that was made from an earlier version of the VM's record is refused
+ *   spec      the new spec describes the disks from which the VM continues
+ *   volumes   a volume that these disks lack is lost, and keeps its name; a volume that they bring gets a free name
+ *   renewal   a fleet's pending disk update ends with the spec for which it was made
+ *   fleet     the VM's checks do not count until the site's leader has compared the disks with the revision
  *
- * Below level TRANSITIONS a step is an entry of its own. Logs have such entries, so the rows of the steps are frozen.
+ * Below level TRANSITIONS a step is an entry of its own. Existing logs have such entries, so the rows of the steps are
+ * frozen.
  */
 import { STACKS, TRANSITIONS } from '../../../protocols/features.ts'
 import { diskRevision, type DiskRevision } from '../../../protocols/fleets.ts'
@@ -73,7 +74,7 @@ export const TRANSITION = {
         vm.spec = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
         delete vm.renewal
       }
-      // A standby that was in sync has lost nothing.
+      // A takeover by a standby that was in sync loses no data, so it does not count as a restore.
       const isSynchronous = kind === 'pair-take' && !('force' in step && step.force)
       if (at.level >= STACKS && origin !== undefined && !isSynchronous) vm.restoredBy = origin.id
       // Disks without an origin are the VM's newest, so a volume that they lack was released.
@@ -85,13 +86,16 @@ export const TRANSITION = {
 }
 
 type Facts = {
-  /** The record from which the proposer has made a spec. */
+  /** The VM's record from which the proposer has made the new spec. */
   readonly read?: SiteVm | undefined
   readonly spec?: string | undefined
   readonly revision?: DiskRevision | undefined
 }
 
-/** The entry for a step, at the level of the site's group. */
+/**
+ * Returns the command to propose for a step: a `vm-transition`, or the bare step if the site's feature level is too
+ * low.
+ */
 export function transition(
   site: { readonly level: number },
   step: Step,
@@ -109,7 +113,11 @@ export function transition(
 
 const versionOf = ({ epoch, renewal, spec }: SiteVm): unknown => [epoch, spec, renewal?.id ?? '']
 
-/** The leader continues from here (node/features/fleets/rules/replaced-disks.ts). The new version voids what it has decided for the earlier disks. */
+/**
+ * Notes in the VM's fleet that its disks or host have changed. The leader acts on that note
+ * (node/features/fleets/rules/replaced-disks.ts). Raising the fleet's version voids the leader's pending decisions
+ * about the earlier disks.
+ */
 function settleTrial(
   state: SiteState,
   kind: Step['kind'],
@@ -121,7 +129,8 @@ function settleTrial(
   const member = fleet?.members.find((each) => each.vm === vm.id)
   if (fleet === undefined || member === undefined) return
   fleet.version++
-  // The new host repeats a renewal that the old one may have carried out. A rollback must not use its snapshot of updated disks.
+  // The new host repeats a disk update that the old host may already have applied. Its snapshot would then hold updated
+  // disks, so a rollback must not use it.
   const isUnrenewed = revision !== undefined && revision.number !== member.has.revision
   if (member.before !== undefined && !isUnrenewed) member.before.renewal = ''
   if (kind === 'vm-take' || vm.renewal !== undefined) return

@@ -38,7 +38,10 @@ import { keepDevices, setReleasing } from '../devices.ts'
 import { leaveVolumesToStandby } from '../inventory.ts'
 
 export const VMS = {
-  /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
+  /**
+   * Creates a VM. The proposer has chosen the host, so of the placement rules only the host's capacity and the VM's
+   * ties are checked here.
+   */
   'vm-create': siteRow(
     withVmRecord({
       vm: vmId,
@@ -48,7 +51,7 @@ export const VMS = {
       host: peerId,
       wanted,
       origin: since(POINTS, optional(origin)),
-      /** It takes the place of a VM whose host is lost, so no quota refuses it. */
+      /** Whether the VM replaces a VM whose host is lost. No quota refuses such a fork. */
       isFork: since(FLEETS, optional(boolean)),
     }),
   )({
@@ -79,21 +82,30 @@ export const VMS = {
     },
   }),
 
-  /** The state that was asked last counts, at whichever home that was. */
+  /** Sets a VM's desired power state. The latest request wins, at whichever home of the VM it was made. */
   'vm-want': siteRow({
     vm: vmId,
     wanted,
     kill: boolean,
     /**
-     * The move that its source is cancelling, or holds back for this command, which does not refuse it. If it was
-     * taken, the VM has left with the old state.
+     * A move that does not block this command, because its source is cancelling it or holding it back for the command.
+     * If that move was already taken, the VM has left with the old power state.
      */
     cancelling: since(STOPS_WHILE_CANCELLING, optional(ulid)),
-    /** Set when this was asked at an earlier home, after the VM had left it: the VM's newest move, and the time. */
+    /**
+     * Set if the request was made at an earlier home, after the VM had left. It has the VM's newest move, and the time
+     * of the request.
+     */
     carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
-    /** When an operator asked, by the clock of the peer that was asked: the agreed clock lags in a group that is idle. */
+    /**
+     * The time of the operator's request, by the receiving peer's clock. The replicated clock would lag in an idle
+     * group.
+     */
     askedMs: since(PAIRS, optional(agreedMs)),
-    /** The VM's host reports it late (node/reconcile/wishes.ts), so it counts only if nothing was asked since. */
+    /**
+     * Whether the VM's host reports the request late (node/reconcile/wishes.ts). It then counts only if there was no
+     * later request.
+     */
     isWish: since(PAIRS, optional(boolean)),
   })({
     by: OPERATOR,
@@ -124,7 +136,7 @@ export const VMS = {
     vm: vmId,
     name,
     spec,
-    /** The VMs that depend on it get its new name in their specs (dependencies.ts). */
+    /** Whether to write the VM's new name into the specs of the VMs that depend on it (dependencies.ts). */
     dependents: since(RENAMED_DEPENDENCIES, optional(boolean)),
     basis,
   })({
@@ -138,7 +150,8 @@ export const VMS = {
       const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, next, vm) : undefined
       if (missing !== undefined) return noVm(missing)
       const others = { ...state, vms }
-      // Its host was removed. A change may be what lets it fail over, and the failover checks the room of the next host.
+      // Capacity is not checked if the VM's host was removed. The change may be what lets the VM fail over, and the
+      // failover checks the next host's capacity.
       const isStranded = level >= TRANSITIONS && state.hosts[vm.host] === undefined
       const refused =
         whyOutdated(vm.name, read, vm.spec) ??
@@ -156,7 +169,7 @@ export const VMS = {
     },
   }),
 
-  /** Its host reports that no guest of it has these devices any more. */
+  /** Frees devices after the VM's host has reported that the guest no longer has them. */
   'vm-release': siteRow({ vm: vmId, devices: list(name, HOST_DEVICES_MAX) })({
     level: RUNTIMES,
     by: HOST,
@@ -169,11 +182,11 @@ export const VMS = {
     },
   }),
 
-  /** Its host keeps its user data, so the spec drops it (node/vm/withheld-user-data.ts). */
+  /** Removes the user data from a VM's spec, once the VM's host has stored that data (node/vm/withheld-user-data.ts). */
   'vm-withhold': siteRow({ vm: vmId })({
     level: USER_DATA,
     by: HOST,
-    // The VM's host proposes it again.
+    // A recovery may drop this command, because the VM's host proposes it again.
     uncommitted: 'dropped',
     apply({ vms }, { vm: id }) {
       const vm = vms[id]
@@ -185,7 +198,7 @@ export const VMS = {
 
   'vm-delete': siteRow({
     vm: vmId,
-    /** An operator declares that the VM's host is gone for good. */
+    /** Set when an operator declares that the VM's host is permanently gone. */
     force: since(FORCED_DELETIONS, optional(boolean)),
   })({
     by: OPERATOR,
@@ -218,8 +231,9 @@ export const VMS = {
 }
 
 /**
- * Its host is gone for good. If that host returns, the higher epoch ends its grant: the guest is stopped, and its disks stay as a
- * kept copy. A move inside the site ends, too, because its take finds no VM. One to another site may be taken already.
+ * Deletes a VM whose host is declared permanently gone. If that host returns, the higher epoch ends its grant: the
+ * guest is stopped, and its disks stay as a kept copy. A move inside the site ends too, because its take finds no VM.
+ * During a move to another site the deletion is refused, because that move may already be taken.
  */
 function deleteLost(state: SiteState, vm: SiteVm, level: number): Outcome<Epoch> {
   if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
@@ -230,7 +244,10 @@ function deleteLost(state: SiteState, vm: SiteVm, level: number): Outcome<Epoch>
   return ok(last)
 }
 
-/** Replaces the VM's record by a tombstone. The oldest tombstones make room, last those of VMs that a lost host may still have. */
+/**
+ * Replaces the VM's record by a tombstone. If the list is full, the oldest tombstone is dropped. Tombstones of VMs that
+ * a lost host may still have are dropped last.
+ */
 function bury(state: SiteState, tombstone: NonNullable<SiteState['tombstones']>[number]): void {
   delete state.vms[tombstone.vm]
   const all = [...(state.tombstones ?? []), tombstone]

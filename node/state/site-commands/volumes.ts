@@ -42,7 +42,10 @@ export const VOLUME_COMMANDS = {
     },
   }),
 
-  /** One that is leaving becomes an ordinary disk, so that a host without room to store it can still delete its holder. */
+  /**
+   * Deletes a volume. A volume that is being detached becomes an ordinary disk, so that a host without the space to
+   * store it can still delete its VM.
+   */
   'volume-delete': siteRow({ name })({
     level: RUNTIMES,
     by: OPERATOR,
@@ -57,7 +60,7 @@ export const VOLUME_COMMANDS = {
     },
   }),
 
-  /** The host has made the disk from this image. */
+  /** Completes the attachment of a volume, after the VM's host has made the disk from `image`. */
   'volume-attached': siteRow({ name, vm: vmId, epoch, image: optional(imageId) })({
     level: RUNTIMES,
     by: HOST,
@@ -70,11 +73,14 @@ export const VOLUME_COMMANDS = {
     },
   }),
 
-  /** The host has stored what the guest left. Without `stored` the disk was never made, and the volume is as before. */
+  /**
+   * Frees a volume after the host has stored the guest's data. Without `stored`, the disk was never made, and the
+   * volume keeps its earlier content.
+   */
   'volume-release': siteRow({ name, vm: vmId, epoch, host: peerId, stored: optional(volumeRecord) })({
     level: RUNTIMES,
     by: itself('host'),
-    // The host may have deleted the disk since.
+    // A recovery applies the entry, because the host may already have deleted the disk.
     uncommitted: 'applied',
     apply(state, { host, name, stored, ...command }) {
       const [vm, known] = [state.vms[command.vm], recordNamed(state, name)]
@@ -93,7 +99,7 @@ export const VOLUME_COMMANDS = {
     },
   }),
 
-  /** The host has fetched the image, and keeps it in place of `from`. */
+  /** Records that `host` has fetched a free volume's image, and stores it in place of the host `from`. */
   'volume-keep': siteRow({ name, image: imageId, host: peerId, from: optional(peerId) })({
     level: RUNTIMES,
     by: itself('host'),
@@ -105,7 +111,7 @@ export const VOLUME_COMMANDS = {
     },
   }),
 
-  /** After a recovery: a volume that the host keeps, and this log has lost. */
+  /** Adds a volume that a host stores, and that this log has lost in a recovery. */
   'volume-present': siteRow({ volume: volumeRecord, host: peerId })({
     level: RUNTIMES,
     by: itself('host'),
@@ -129,10 +135,11 @@ const changed = (volume: string): Outcome<never> => failed(refusal(volume, 'chan
 type Bringing = { vm: string; spec: string; name?: string; origin?: unknown }
 
 /**
- * The same row of a command whose VM brings the data of its disks. A restore, a failover or a recovery must not fail for a name, nor
- * touch another volume, so each whose name is taken gets that of its holder appended.
+ * Wraps the row of a command whose VM brings the data of its disks. A restore, a failover or a recovery must neither
+ * fail because of a name nor touch another volume. So a volume whose name is taken gets its VM's name appended.
  *
- * @param from `point`: only with an origin. `host`: the disks are the VM's newest, and may have been made from a record of this log.
+ * @param from With `point`, volumes are renamed only if the command has an origin. With `host`, the disks are the VM's
+ * newest, and may have been made from a volume's record in this log.
  */
 export const bringingVolumes = <Row extends AnyRow<SiteState>>(row: Row, from: 'host' | 'point'): Row => ({
   ...row,
