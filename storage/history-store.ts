@@ -1,6 +1,6 @@
 /**
- * Port: records of the history of a host, apart from the store: they are many, of little value, and never needed at a start. Writes
- * survive the end of this process, and not always that of the machine.
+ * Port: the storage of a host's history records. They are kept outside the main store because they are many, of little
+ * value, and never needed at a start. Writes survive a crash of this process, but not always a crash of the machine.
  */
 import type { Done } from '../protocols/outcome.ts'
 
@@ -9,10 +9,10 @@ type HistoryChange =
   | { readonly key: string; readonly value: undefined }
 
 export type HistoryStore = {
-  /** As they were when it was opened, in order. */
+  /** The keys that existed when the store was opened, in order. */
   readonly keys: readonly string[]
-  /** In the order of `keys`; undefined for a missing one. */
+  /** Returns the value of each key in the order of `keys`, or `undefined` for a missing record. */
   read(keys: readonly string[], done: Done<(Uint8Array | undefined)[]>): void
-  /** Undefined deletes a record. Applied in the order of the calls. */
+  /** Writes records, and deletes those whose value is `undefined`. Changes are applied in the order of the calls. */
   write(changes: readonly HistoryChange[], done: Done<void>): void
 }

@@ -7,68 +7,80 @@ import type { JournalHead, JournalPosition } from '../protocols/journal/messages
 import type { Done } from '../protocols/outcome.ts'
 import { hashOf } from '../protocols/rendezvous.ts'
 
-/** Characters of an entry's text. Every journal cuts longer ones. */
+/** The most characters in an entry's text. Every journal truncates longer texts. */
 export const JOURNAL_TEXT_LENGTH_MAX = 500
 
 export type JournalEntry = {
-  /** Wall clock in ms, for display. */
+  /** The wall-clock time in ms, for display. */
   readonly atMs: number
   readonly kind: string
   /** The VM, peer or job that the entry is about. */
   readonly subject: string
   /** One line for the operator, at most JOURNAL_TEXT_LENGTH_MAX characters. */
   readonly text: string
-  /** Counts the entries of one start of the peer. Journals of the first release have neither this nor the following fields. */
+  /**
+   * The entry's sequence number since the peer started. Journals of the first release have neither this nor the
+   * following fields.
+   */
   readonly n?: number
-  /** A row of the table of events, with its level and parameters. */
+  /** The event's code in the table of events. `level` and `params` are its severity and parameters. */
   readonly code?: string
   readonly level?: string
   readonly params?: Readonly<Record<string, string | number>>
 }
 
-/** Which entries to read; all without it. */
+/** A filter for reading entries. Without a filter, all entries match. */
 export type JournalQuery = {
-  /** Older entries are left out. */
+  /** The time before which entries are left out. */
   readonly sinceMs?: number
   readonly wanted?: (entry: JournalEntry) => boolean
-  /** Only what follows the newest entry for which this holds; if that is more than the limit, the oldest of it. */
+  /**
+   * Selects only entries after the newest entry that satisfies this predicate. If they exceed the limit, the oldest of
+   * them are returned.
+   */
   readonly after?: (entry: JournalEntry) => boolean
 }
 
 export type Journal = {
   append(entry: JournalEntry): void
-  /** The newest `limit` entries that match, oldest first. Looks at no more than JOURNAL_SCAN_MAX. */
+  /** Returns the newest `limit` matching entries, oldest first. It examines at most JOURNAL_SCAN_MAX entries. */
   tail(limit: number, done: Done<JournalEntry[]>, query?: JournalQuery): void
-  /** What a copy lacks that has come to `position`, or a new one: the oldest part of it. Undefined if it lacks nothing. */
+  /**
+   * Returns the next page of entries for a journal copy that has reached `position`, or for a new copy if there is no
+   * position. Returns `undefined` if the copy is complete.
+   */
   page(position: JournalPosition | undefined, done: Done<Uint8Array | undefined>): void
-  /** How far the journal of this start goes; undefined while it cannot be written. */
+  /** Returns the boot number and length of the current journal, or `undefined` while it cannot be written. */
   head(done: Done<JournalHead | undefined>): void
-  /** Checks all entries; one row for each start of the peer, the oldest first. */
+  /** Verifies all entries, and returns one result for each start of the peer, oldest first. */
   check(done: Done<JournalCheck[]>): void
 }
 
 export type JournalCheck = {
   readonly boot: number
-  /** Entries that are as the peer signed them. */
+  /** The number of entries that match the peer's signature. */
   readonly entries: number
-  /** The first that is not; later ones were not checked. */
+  /** The first entry that failed the check. Later entries were not checked. */
   readonly bad?: BadEntry
 }
 
 export type BadEntry = {
   readonly index: number
-  /** 0 and empty if they cannot be read. */
+  /** The entry's time and text, or 0 and an empty string if the entry cannot be read. */
   readonly atMs: number
   readonly text: string
   readonly why: string
 }
 
 /**
- * Port: copies of the journals of other peers. Every page is checked before it is kept. When a peer comes with a journal that does not continue
- * the copy, the copy is put aside and stays readable, and a new one begins.
+ * Port: copies of the journals of other peers. Every page is checked before it is kept. When a peer comes with a
+ * journal that does not continue the copy, the copy is quarantined and stays readable, and a new copy begins.
  */
 export type JournalCopies = {
-  /** @param head How far the owner's journal goes, if it says so. */
+  /**
+   * Returns how far the owner's journal has been copied. @param head The end of the owner's journal, if the owner
+   * reports it.
+   */
   position(owner: PeerId, head: JournalHead | undefined, done: Done<CopyState>): void
   add(owner: PeerId, page: Uint8Array, done: Done<AddedPage>): void
   list(done: Done<CopiedJournal[]>): void
@@ -77,23 +89,26 @@ export type JournalCopies = {
 }
 
 export type CopyState = {
-  /** Where the copy is; absent without one. */
+  /** The position that the copy has reached. It is absent if there is no copy. */
   readonly position?: JournalPosition | undefined
-  /** Why the older copy was put aside just now. */
+  /** The reason why this call quarantined the previous copy, if it did. */
   readonly replaced?: string
 }
 export type AddedPage = CopyState & { readonly entries: readonly JournalEntry[] }
 
-/** `atMs`: when its last entries came. */
+/** A copy of a peer's journal. `atMs` is when its last entries arrived. */
 export type CopiedJournal = { readonly peer: PeerId; readonly atMs: number }
 
-/** The same for every copy of the entry: its time, its number, and the end of its peer's id. */
+/**
+ * Returns an event's id, made of its time, its number and the end of its peer's id. It is the same for every copy of
+ * the entry.
+ */
 export function eventId(peer: string, { atMs, kind, n, subject, text }: JournalEntry): string {
   const number = n ?? hashOf(`${kind} ${subject} ${text}`).toString(36)
   return `${atMs}-${number}-${peer.slice(-8)}`
 }
 
-/** When the event happened, from its id. Undefined for what is no id. */
+/** Returns the time of an event from its id, or `undefined` if the text is not an event id. */
 export function timeOfEvent(id: string): number | undefined {
   const [, atMs] = /^(\d{1,16})-[0-9a-z]{1,16}-\w{1,8}$/.exec(id) ?? []
   return atMs === undefined ? undefined : Number(atMs)

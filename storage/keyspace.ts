@@ -91,11 +91,11 @@ export const KEYSPACE = {
 export const key = (space: keyof typeof KEYSPACE, ...parts: (string | number)[]): string =>
   KEYSPACE[space].prefix + parts.map((part) => (typeof part === 'number' ? padded(part) : part)).join('/')
 
-/** The first key after all keys with this prefix. */
+/** Returns the first key that sorts after all keys with this prefix. */
 export const pastPrefix = (prefix: string): string =>
   prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1)
 
-/** 2^53 has 16 digits. */
+/** Pads a number to 16 digits, which is the length of 2^53. */
 const padded = (value: number): string => String(value).padStart(16, '0')
 
 const prefixes = Object.values(KEYSPACE).map(({ prefix }) => prefix)

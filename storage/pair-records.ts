@@ -1,35 +1,51 @@
-/** What the two hosts of a pair (protocols/pairs.ts) keep in their stores. Each record is synced before anything follows from it. */
+/**
+ * The records that a VM's host and its standby (protocols/pairs.ts) keep in their stores. A host syncs each record
+ * before it acts on it.
+ */
 import { codec } from '../protocols/codec.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { peerId, ulid, vmId } from '../protocols/ids.ts'
 import { ARMING, PAIR_TERMS, siteGeneration } from '../protocols/pairs.ts'
 import { boolean, integer, type Of, optional, record } from '../protocols/shape.ts'
 
-/** Of the data folder (node/cluster/data-folder/binding.ts). In a folder that was restored since, a copy and the VM's disks no longer match. */
+/**
+ * The incarnation of the data folder when the record was written (node/cluster/data-folder/binding.ts). If the folder
+ * has been restored since, the synchronous copy and the VM's disks no longer match.
+ */
 const incarnation = integer(0, 2 ** 40)
 
-/** `pair/<vm>`: the newest terms that the VM's host has set. The site's log may not have them yet. */
+/**
+ * The record `pair/<vm>`: the newest state of the pair that the VM's host has set. The site's log may not have that
+ * state yet.
+ */
 const pairNoteShape = record({
   vm: vmId,
   ...PAIR_TERMS,
   incarnation,
-  /** From before the host proposes terms that arm the VM until it is certain that no take follows from them. */
+  /**
+   * The lease of an armed VM. The host records it before it proposes to arm the VM, and keeps it until it is certain
+   * that this arming cannot lead to a takeover.
+   */
   lease: optional(record({ ...ARMING, generation: siteGeneration, standby: peerId })),
 })
 export type PairNote = Of<typeof pairNoteShape>
 export const pairNote = codec('pair note', pairNoteShape)
 
-/** `standby/<vm>`: this host keeps a copy for the VM's host of that epoch. */
+/** The record `standby/<vm>`: this host keeps a synchronous copy for the host that owns the VM in `epoch`. */
 const standbyNoteShape = record({
   vm: vmId,
   epoch,
   incarnation,
-  /** Of the site's log when the copy was last opened. An older state of that log ends no copy. */
+  /**
+   * The generation and index of the site's log when the copy was last opened. An older state of that log never ends the
+   * copy.
+   */
   generation: siteGeneration,
   index: integer(0, 2 ** 52),
   /**
-   * This host renews no lease up to these terms. With `takes` it may have proposed a take of that copy; without, it never does.
-   * `isWaived`: it had promised not to, and that take was by force.
+   * The latest arming of the VM up to which this host refuses to renew leases. If `takes` is set, this host may have
+   * proposed a takeover from that copy. Otherwise it has promised never to propose a takeover. `isWaived` means that it
+   * had made that promise, and the takeover was forced.
    */
   bar: optional(
     record({ ...ARMING, generation: siteGeneration, takes: optional(ulid), isWaived: optional(boolean) }),

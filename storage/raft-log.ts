@@ -1,9 +1,9 @@
 /**
- * The log of a Raft group on disk: turns a `store` effect into records, and reads them again. Pure.
+ * The log of a Raft group on disk: turns a `store` effect into records, and reads them again. This file is pure.
  *
- * Each record starts with a CRC-32 of its key and body, which detects a changed record, and one under another's key.
- * Batches are atomic, so acknowledged writes are never torn. Records that do not fit together at the start are damage,
- * and a peer must not vote or lead with a damaged log.
+ * Each record starts with a CRC-32 of its key and body, which detects a changed record, and a record under the wrong
+ * key. Batches are atomic, so acknowledged writes are never torn. Records that do not fit together at the start are
+ * damage, and a peer must not vote or lead with a damaged log.
  */
 import { crc32 } from 'node:zlib'
 import { codec, type Codec } from '../protocols/codec.ts'
@@ -18,7 +18,7 @@ import type { Op, Store } from './store.ts'
 
 const counter = integer(0, 2 ** 52)
 
-/** Key spaces of a log. */
+/** The key spaces in which a Raft log has records. */
 export const LOG_SPACES = [
   'raftMember',
   'raftState',
@@ -55,28 +55,34 @@ const snapshotRecord = codec(
   SNAPSHOT_BYTES_MAX + CONFIGURATION_BYTES_MAX + 1_024,
 )
 
-/** Member that owns a log, and its group's generation: the first record of a log. */
+/** The first record of a log, with the member that owns the log and its group's generation. */
 export type LogOwner = { readonly member: MemberId; readonly generation: number }
 const ownerShape: Shape<LogOwner> = record({ member: memberId, generation: counter })
 const ownerRecord = codec('raft member', ownerShape)
 
-/** The last entry, or the snapshot in its place, as of the newest batch that changed it. */
+/**
+ * The record of a log's end: the index and term of the last entry, or of the snapshot that replaced all entries. Every
+ * batch that changes the end also writes this record.
+ */
 const tailShape = record({ index: counter, term: counter })
 const tailRecord = codec('raft tail', tailShape)
 
-/** Records as they were when this process started. */
+/** Read access to the store's records as they were when this process started. */
 export type Recoverable = Pick<Store, 'recovered'>
 type Pair = readonly [key: string, value: Uint8Array]
 
 type StoreEffect = Extract<RaftEffect, { kind: 'store' }>
 
-/** The first records of a log: its owner, and the group's initial state (protocols/raft/genesis.ts). */
+/**
+ * Returns the writes for the first records of a log: its owner, and the group's initial state
+ * (protocols/raft/genesis.ts).
+ */
 export const initialOps = (group: string, owner: LogOwner, first: Recovered): Op[] => [
   put(key('raftMember', group), ownerRecord, owner),
   ...storeOps(group, { kind: 'store', token: 0, ...first }),
 ]
 
-/** The atomic batch of a `store` effect. */
+/** Returns the atomic batch of writes for a `store` effect. */
 export function storeOps(group: string, effect: StoreEffect): Op[] {
   const { hardState, snapshot, entries, compactTo, dropFrom } = effect
   const ops: Op[] = []
@@ -104,7 +110,7 @@ function clearEntries(group: string, from: number, below?: number): Op {
   return { kind: 'clear', gte: key('raftEntry', group, from), lt }
 }
 
-/** A record with its checksum. */
+/** Returns the write of a record, prefixed with its checksum. */
 export function put<T>(at: string, kind: Codec<T>, value: T): Op {
   const body = kind.encode(value)
   const framed = new Uint8Array(4 + body.length)
@@ -115,14 +121,17 @@ export function put<T>(at: string, kind: Codec<T>, value: T): Op {
 
 const checksum = (at: string, body: Uint8Array): number => crc32(body, crc32(at))
 
-/** The stored entries, in order. The name of another group may start with this one's. */
+/**
+ * Returns a group's stored entries, in order. The keys are filtered, because another group's name may start with this
+ * group's name.
+ */
 export function entriesOf(store: Recoverable, group: string): Pair[] {
   const prefix = key('raftEntry', group, '')
   return store.recovered(prefix).filter(([at]) => /^\d{16}$/.test(at.slice(prefix.length)))
 }
 
 /**
- * The state of a group as the last process of this peer left it; undefined when there is none.
+ * Returns the state of a group as the last process of this peer left it, or `undefined` if there is none.
  * @throws GodwitError DATA_CORRUPT when a record is damaged or missing.
  */
 export function recover(store: Recoverable, group: string): Recovered | undefined {
@@ -133,19 +142,22 @@ export function recover(store: Recoverable, group: string): Recovered | undefine
   if (hardState === undefined && snapshot === undefined && tail === undefined && entries.length === 0)
     return undefined
   if (snapshot === undefined) throw corrupt(group, 'its snapshot is missing')
-  // Every log has one. Without it an empty log would look as if its member had never voted.
+  // Every log has a hard state. Without it, an empty log would look as if its member had never voted.
   if (hardState === undefined) throw corrupt(group, 'its term and vote are missing')
   const recovered = { hardState, snapshot, entries }
   check(group, recovered)
   const last = entries.at(-1) ?? snapshot
   const commit = Math.max(hardState.commit, Math.min(recoverCommit(store, group), last.index))
-  // After a compaction the tail may be the snapshot itself.
+  // The log must end where its tail record says. After a compaction, that end may be the snapshot itself.
   if (tail === undefined ? entries.length > 0 : tail.index !== last.index || tail.term !== last.term)
     throw corrupt(group, `it ends at ${last.index}, not where it ended`)
   return { ...recovered, hardState: { ...hardState, commit } }
 }
 
-/** Only a hint: if it is missing or damaged, fewer entries count as committed. */
+/**
+ * Returns the recorded commit index, or 0. The record is only a hint: if it is missing or damaged, fewer entries count
+ * as committed.
+ */
 function recoverCommit(store: Recoverable, group: string): number {
   try {
     return readAt(store, group, key('raftCommit', group), commitRecord)?.index ?? 0
@@ -158,14 +170,14 @@ function recoverCommit(store: Recoverable, group: string): number {
 export const recoverState = (store: Recoverable, group: string): HardState | undefined =>
   readAt(store, group, key('raftState', group), stateRecord)
 
-/** Last entry of the log when it was last written. */
+/** Returns the index and term at which the log ended when it was last written. */
 export const recoverTail = (store: Recoverable, group: string): Of<typeof tailShape> | undefined =>
   readAt(store, group, key('raftTail', group), tailRecord)
 
 export const readEntry = (group: string, [at, value]: Pair): Entry => read(group, at, entryRecord, value)
 
 /**
- * The member whose log of a group this peer has; undefined when it has none.
+ * Returns the member that owns this peer's log of a group, or `undefined` if this peer has no such log.
  * @throws GodwitError DATA_CORRUPT when the record is damaged.
  */
 export const recoverOwner = (store: Recoverable, group: string): LogOwner | undefined =>
@@ -190,7 +202,7 @@ function check(group: string, { hardState, snapshot, entries }: Recovered): void
   need(lastTerm <= hardState.term, `entry ${last} is of a later term than the vote`)
 }
 
-/** @throws GodwitError DATA_CORRUPT when the record is damaged. */
+/** Reads and verifies the record at a key, if it exists. @throws GodwitError DATA_CORRUPT when the record is damaged. */
 export function readAt<T>(store: Recoverable, group: string, at: string, kind: Codec<T>): T | undefined {
   const value = store.recovered(at).find(([found]) => found === at)?.[1]
   return value === undefined ? undefined : read(group, at, kind, value)

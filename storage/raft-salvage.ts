@@ -1,5 +1,5 @@
 /**
- * Handles a damaged log of a Raft group. Pure.
+ * Handles a damaged log of a Raft group. This file is pure.
  *
  *   log sound ──────────────────────────────────────────────────────────────▶ continues
  *   damaged ─▶ quarantined ─┬─ no copy ──▶ new, empty member: never votes or campaigns until a leader has added it
@@ -7,15 +7,15 @@
  *                                      └─ entries missing: this host may know what they did (node/cluster/raft/open-log.ts)
  *
  * **The copy** is a second snapshot of a group in which this peer is the single voter, stored apart from the log. A
- * group with several voters needs none, because the others have the same log. The copy states that no other peer ever
- * relied on this log, so:
+ * group with several voters needs no copy, because the other voters have the same log. The copy states that no other
+ * peer ever relied on this log, so:
  *
  *   - it is written only while this peer is the only voter and every configuration change in the log is applied;
  *   - it is deleted in the batch that writes any configuration change, or another peer's snapshot.
  *
- * Batches reach the disk in order, so an existing copy is not older than the newest configuration change. Without one a
- * damaged log counts as that of a group with several voters, which is safe in either case: an empty new member has
- * promised nothing.
+ * Batches reach the disk in order, so an existing copy is not older than the newest configuration change. Without a
+ * copy, a damaged log counts as that of a group with several voters, which is safe in either case: an empty new member
+ * has promised nothing.
  *
  * **No entry is missing** when the entries after the copy are sound, in order, and end where the log's tail record
  * says. If that record is damaged, the entries are taken as complete: more would be lost only if two records were
@@ -58,7 +58,7 @@ const copyShape = record({
 })
 const copyRecord = codec('raft copy', copyShape, SNAPSHOT_BYTES_MAX + CONFIGURATION_BYTES_MAX + 1_024)
 
-/** Why a log was quarantined. */
+/** The record that says why a log was quarantined. */
 const reasonShape = record({ atMs: counter, why: text(500), member: text(100, 0) })
 export type Reason = Of<typeof reasonShape>
 const reasonRecord = codec('quarantine', reasonShape)
@@ -66,7 +66,10 @@ const reasonRecord = codec('quarantine', reasonShape)
 export const copyOp = (group: string, owner: LogOwner, snapshot: Snapshot): Op =>
   put(key('raftCopy', group), copyRecord, { ...owner, ...snapshot })
 
-/** Whether a write makes the copy untrue; then `dropCopyOp` belongs into the same batch. */
+/**
+ * Returns whether a write invalidates the single voter's spare snapshot. If so, `dropCopyOp` must go into the same
+ * batch.
+ */
 export const invalidatesCopy = ({
   entries,
   dropFrom,
@@ -79,9 +82,9 @@ export const dropCopyOp = (group: string): Op => ({ kind: 'del', key: key('raftC
 export type Salvage = {
   readonly owner: LogOwner
   readonly snapshot: Snapshot
-  /** Entries after the copy, up to the first that is damaged or missing. */
+  /** The entries after the snapshot, up to the first entry that is damaged or missing. */
   readonly entries: readonly Entry[]
-  /** No entry is missing. */
+  /** Whether no entry is missing. */
   readonly isWhole: boolean
   /** The highest term that the log can have had. */
   readonly term: number
@@ -90,7 +93,8 @@ export type Salvage = {
 }
 
 /**
- * What is left of a damaged log if this peer was its group's single voter; undefined if it was not, or no record tells.
+ * Returns the usable remains of a damaged log if this peer was its group's single voter. Returns `undefined` if it was
+ * not, or if no record proves that.
  */
 export function salvageOf(store: Recoverable, group: string): Salvage | undefined {
   const copy = ifSound(() => readAt(store, group, key('raftCopy', group), copyRecord))
@@ -127,7 +131,7 @@ function entriesAfter(
   return { entries, isBroken: false }
 }
 
-/** Undefined for a damaged record. */
+/** Returns the result of `read`, or `undefined` if the record is damaged. */
 function ifSound<T>(read: () => T): T | undefined {
   try {
     return read()
@@ -140,7 +144,10 @@ function ifSound<T>(read: () => T): T | undefined {
 const quarantineKey = (group: string): string => key('quarantine', group, '')
 const reasonKey = (group: string): string => key('quarantine', group, 'why')
 
-/** Moves all records of the group's log to `quarantine/`; with `keepCopy` the copy also stays in place. */
+/**
+ * Returns the writes that move all records of the group's log to `quarantine/`. With `keepCopy`, the single voter's
+ * spare snapshot also stays in place.
+ */
 export function quarantineOps(
   store: Recoverable,
   group: string,
@@ -164,7 +171,8 @@ export function quarantineOps(
 }
 
 /**
- * The same for a log that this process has written to: `held` is its content, and all records of `group` are deleted.
+ * Returns the writes that quarantine a log to which this process has written. `held` is the log's current content, and
+ * all records of `group` are deleted.
  */
 export function quarantineCurrentOps(group: string, reason: Reason, owner: LogOwner, held: Recovered): Op[] {
   const kept = initialOps(group, owner, held).map((op) =>
@@ -178,14 +186,14 @@ export function quarantineCurrentOps(group: string, reason: Reason, owner: LogOw
   ]
 }
 
-/** Deletes all records of the group's log, if nothing is lost with them. */
+/** Returns the writes that delete all records of the group's log. Use it only if nothing is lost with these records. */
 export const clearOps = (group: string): Op[] =>
   LOG_SPACES.map((space): Op => {
     if (space !== 'raftEntry') return { kind: 'del', key: key(space, group) }
     return { kind: 'clear', gte: key(space, group, 0), lt: pastPrefix(key(space, group, '')) }
   })
 
-/** The records of the group's quarantined log under their original keys, for `recover` and `salvageOf`. */
+/** Returns the records of the group's quarantined log under their original keys, for `recover` and `salvageOf`. */
 export const quarantineView = (store: Recoverable, group: string): Recoverable => ({
   recovered: (prefix) =>
     store
@@ -193,7 +201,7 @@ export const quarantineView = (store: Recoverable, group: string): Recoverable =
       .map(([at, value]) => [at.slice(quarantineKey(group).length), value] as const),
 })
 
-/** Why the group's log was quarantined; undefined when none was. */
+/** Returns why the group's log was quarantined, or `undefined` if the group has no quarantined log. */
 export function quarantineReason(store: Recoverable, group: string): Reason | undefined {
   return ifSound(() => readAt(store, group, reasonKey(group), reasonRecord))
 }

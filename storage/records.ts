@@ -1,6 +1,7 @@
 /**
- * Records of the store other than Raft logs: one codec for each. Unknown fields are dropped, so records may get new
- * ones. The store adds a checksum to each (checksums.ts), and a digest over all (seal.ts).
+ * Defines a codec for each kind of record in the store, except Raft logs. Decoding drops unknown fields, so later
+ * releases may add fields. The store adds a checksum to each record (checksums.ts), and a digest over all records
+ * (seal.ts).
  */
 import { codec, type Codec } from '../protocols/codec.ts'
 import { diskState } from '../protocols/disk-state.ts'
@@ -26,7 +27,7 @@ import type { Op, Store } from './store.ts'
 import { origin } from '../protocols/points.ts'
 import { removed, type Removed } from '../protocols/removal/messages.ts'
 
-/** `meta/identity`: owner of this data folder. Written once, by init or join. */
+/** The record `meta/identity`: the peer that owns this data folder. It is written once, by `init` or `join`. */
 const identityShape = record({
   format: integer(1, 2 ** 16),
   mesh: ulid,
@@ -34,15 +35,18 @@ const identityShape = record({
   peerName: name,
   site: siteId,
   siteName: name,
-  /** Set by init: this peer proposes the mesh's first command. */
+  /** Whether this peer founds the mesh by proposing its first command. `init` sets it. */
   founds: boolean,
-  /** Peers of one site that found the mesh together, this one included; absent: this peer alone. */
+  /**
+   * The peers of one site that found the mesh together, including this peer. It is absent if this peer founds the mesh
+   * alone.
+   */
   founders: optional(list(record({ peer: peerId, peerName: name, addresses: list(text(256), 16) }), 7)),
 })
 export type Identity = Of<typeof identityShape>
 export const identity = codec('identity', identityShape)
 
-/** `meta/left`: the mesh has committed this peer's removal. `join` deletes it. */
+/** The record `meta/left`, which says that the mesh has committed this peer's removal. `join` deletes it. */
 const leftShape = record({ mesh: ulid, atMs: integer(0, 2 ** 48) })
 const leftRecord = codec('left', leftShape)
 const LEFT = key('meta', 'left')
@@ -53,7 +57,7 @@ export const leftOp = (mesh: string, atMs: number): Op => ({
 })
 export const notLeftOp: Op = { kind: 'del', key: LEFT }
 
-/** `meta/spare`: the message that a spare has replaced this peer. `join` deletes it. */
+/** The key of the stored notice that a spare host has replaced this peer. `join` deletes the notice. */
 const SPARE_NOTICE = key('meta', 'spare')
 export const spareNoticeOp = (notice: Removed | undefined): Op =>
   notice === undefined
@@ -65,15 +69,18 @@ export function spareNoticeIn(store: Pick<Store, 'recovered'>): Removed | undefi
   return found && removed.decode(found[1])
 }
 
-/** The mesh that this peer left; undefined while it belongs to one, or never did. */
+/**
+ * Returns the id of the mesh that this peer has left, or `undefined` if it is still a member or has never joined a
+ * mesh.
+ */
 export function leftMesh(store: Pick<Store, 'recovered'>): string | undefined {
   const [found] = store.recovered(LEFT)
   return found === undefined ? undefined : leftRecord.decode(found[1]).mesh
 }
 
 /**
- * `grant/<vm>`: entitles this host to run the VM under that epoch (design.md, section 3), with all that it needs to start
- * it alone.
+ * The record `grant/<vm>`, which entitles this host to run the VM under an epoch (design.md, section 3). It has
+ * everything that the host needs to start the VM without other peers.
  */
 const grantShape = record(
   withVmRecord({
@@ -85,20 +92,32 @@ const grantShape = record(
     disks: diskState,
     wanted: VM_RECORD.wanted,
     deleting: boolean,
-    /** Boot of the machine in which the guest was last started; after another boot `autostart` applies. */
+    /** The host's boot id when the guest was last started. After a reboot of the host, `autostart` applies. */
     boot: text(64, 0),
-    /** Index of the site's log from which this was taken: an older state of that log changes nothing here. */
+    /**
+     * The index of the site's log from which this grant was derived. An older state of that log does not change the
+     * grant.
+     */
     index: optional(integer(0, 2 ** 52)),
-    /** Generation of that log. */
+    /** The generation of the site's log to which `index` refers. */
     generation: optional(integer(0, 2 ** 52)),
-    /** The guest is to be paused or asleep when it first runs here, or stays off until the site's log has it as stopped. */
+    /**
+     * The guest's power state on arrival from a move. It is paused or asleep when it first runs here, or stays off
+     * until the site's log records it as stopped.
+     */
     rest: optional(rest),
-    /** The guest's first run under this epoch, which the source of its move is told. */
+    /** When and how the guest first ran under this epoch. This is reported to the source of its move. */
     began: optional(began),
-    /** This host has had the disks of this grant, so it never makes them again. Older versions did not write it. */
+    /**
+     * Whether this host has already had the disks of this grant, in which case it never creates them again. Older
+     * releases do not write this field.
+     */
     made: optional(boolean),
     origin: optional(origin),
-    /** `wanted` was asked of this host alone, and the site's log has not decided it (node/reconcile/wishes.ts). */
+    /**
+     * A start or stop that was requested from this host directly, and that the site's log has not decided yet
+     * (node/reconcile/wishes.ts).
+     */
     wish: optional(record({ wanted: VM_RECORD.wanted, kill: boolean, atMs: integer(0, 2 ** 52) })),
   }),
 )
@@ -107,54 +126,72 @@ export const grant = codec('grant', grantShape)
 export const grantsIn = (store: Pick<Store, 'recovered'>): Grant[] =>
   store.recovered(key('grant')).map(([, value]) => grant.decode(value))
 
-/** `promise/<vm>`: this host never runs the VM again under this epoch, unless move m is cancelled in its log. */
+/**
+ * The record `promise/<vm>`: this host never runs the VM again under this epoch, unless the move `m` is cancelled in
+ * the log that decides it.
+ */
 const promiseShape = record({
   vm: vmId,
   epoch,
   m: optional(ulid),
   disks: diskState,
-  /** The only generation of its owning group in which m was offered. 0 or absent: the first, several, or unknown. */
+  /**
+   * The generation of the deciding group in which the move `m` was offered. It is 0 or absent for the first generation,
+   * for offers in several generations, or if it is unknown.
+   */
   generation: optional(integer(0, 2 ** 40)),
-  /** Destination of m: the log that names it may be lost. */
+  /** The destination of the move `m`. It is recorded here because the log that names it may be lost. */
   to: optional(record({ site: siteId, host: peerId })),
-  /** The attempt that carried the running guest: both ends hold its memory. */
+  /**
+   * The number of the attempt that transferred the running guest. If it is set, both source and destination hold the
+   * guest's memory.
+   */
   attempt: optional(integer(0, 2 ** 52)),
 })
 export type HolderPromise = Of<typeof promiseShape>
 export const holderPromise = codec('promise', promiseShape)
 
-/** `arrival/<vm>`: whatever this host has of the VM was made by move m, and no guest has run on it. */
+/**
+ * The record `arrival/<vm>`: everything that this host has of the VM was created by the incoming move `m`, and no guest
+ * has run on it.
+ */
 const arrivalShape = record({
   vm: vmId,
   m: ulid,
-  /** As the source named it. The grant takes it over. */
+  /** The guest's power state on arrival, as the source gave it. It is later copied into the grant. */
   rest: optional(rest),
-  /** Images on which a machine was started for the guest's memory. They lack what the guest wrote last. */
+  /** The disk images on which a machine was started to receive the guest's memory. They lack the guest's latest writes. */
   readied: optional(list(imageId, DISKS_MAX)),
 })
 export type Arrival = Of<typeof arrivalShape>
 export const arrival = codec('arrival', arrivalShape)
 
-/** `move/<vm>`: what the source of move m needs after a restart, and no log has. Times are of the wall clock. */
+/**
+ * The record `move/<vm>`: the data that the source of the move `m` needs after a restart, and that no log has. Its
+ * times are wall-clock times.
+ */
 const moveNoteShape = record({
   vm: vmId,
   m: ulid,
   wishes: optional(wishes),
   bytesPerSecond: optional(number(0, 2 ** 52)),
-  /** Names at the destination, by the names here. */
+  /** The names of bridges at the destination, keyed by their names on this host. */
   bridges: optional(dictionary(text(64), NICS_MAX)),
   rest: optional(rest),
-  /** Sum of the pauses that are over. */
+  /** The total duration of the guest's completed pauses during this move. */
   pausedMs: optional(integer(0, 2 ** 48)),
-  /** Since when the guest is held, or is being shut down. */
+  /** The time since which the guest has been paused for the cutover, or has been shutting down. */
   stoppedAtMs: optional(integer(0, 2 ** 48)),
-  /** While its memory is sent: the last time at which the guest was seen running. */
+  /** The last time at which the guest was seen running while its memory was being sent. */
   seenAtMs: optional(integer(0, 2 ** 48)),
 })
 export type MoveNote = Of<typeof moveNoteShape>
 export const moveNote = codec('move note', moveNoteShape)
 
-/** `pin/<image>`: keeps this peer's chunks of the image until it is unpinned. `name`: the image's name at that time. */
+/**
+ * The record `pin/<image>`, which keeps this peer's chunks of the image until it is unpinned. `name` is the image's
+ * name when it was pinned.
+ */
 const pinShape = record({ image: imageId, name: text(128, 0), atMs: integer(0, 2 ** 48) })
 export type Pin = Of<typeof pinShape>
 const pinRecord = codec('pin', pinShape)
@@ -167,14 +204,14 @@ export const unpinOp = (image: string): Op => ({ kind: 'del', key: key('pin', im
 export const pinsIn = (store: Pick<Store, 'recovered'>): Pin[] =>
   store.recovered(key('pin')).map(([, value]) => pinRecord.decode(value))
 
-/** `held/<image>`: how much of an image this peer had when that was counted last. */
+/** The record `held/<image>`: how much of an image this peer had at the last count. */
 const heldShape = record({
   image: imageId,
   chunks: integer(0, 2 ** 32),
   missing: integer(0, 2 ** 32),
-  /** Disk space of its chunks. */
+  /** The disk space that the image's chunks take. */
   bytes: integer(0, 2 ** 52),
-  /** Size of the chunk store at that time. */
+  /** The size of the chunk store at the time of the count. */
   storeBytes: integer(0, 2 ** 52),
 })
 export type HeldImage = Of<typeof heldShape>
@@ -188,7 +225,10 @@ export const notHeldOp = (image: string): Op => ({ kind: 'del', key: key('held',
 export const heldIn = (store: Pick<Store, 'recovered'>): HeldImage[] =>
   store.recovered(key('held')).map(([, value]) => heldRecord.decode(value))
 
-/** `peer/<id>`: last known addresses of a peer, so that this one can start without any other. */
+/**
+ * The record `peer/<id>`: the last known addresses of another peer, so that this peer can start without asking any
+ * other peer.
+ */
 const knownPeerShape = record({ id: peerId, addresses: list(text(256), 16) })
 export const knownPeer = codec('known peer', knownPeerShape)
 export const knownPeerOp = (id: string, addresses: readonly string[]): Op => ({
@@ -200,13 +240,13 @@ export const knownPeersIn = (store: Pick<Store, 'recovered'>): Of<typeof knownPe
   store.recovered(key('peer')).map(([, value]) => knownPeer.decode(value))
 
 /**
- * `publication/<info hash>`: an image that this peer publishes to BitTorrent clients whenever it runs. Its .torrent is
- * a file.
+ * The record `publication/<info hash>`: an image that this peer publishes to BitTorrent clients whenever it runs. The
+ * .torrent is stored in a separate file.
  */
 const publicationShape = record({
   image: imageId,
   infoHash: text(40),
-  /** `ADDRESS:PORT`. */
+  /** The address on which the image is served, as `ADDRESS:PORT`. */
   listen: text(64),
   trackers: list(text(1_024), TRACKERS_MAX),
   private: boolean,
@@ -214,14 +254,17 @@ const publicationShape = record({
 export type Publication = Of<typeof publicationShape>
 export const publication = codec('publication', publicationShape)
 
-/** Position of a folder's binding: its id, how often it was renewed, and how often it was raised. */
+/**
+ * The values that bind a data folder to its mark, the outside file that reveals a restored or copied folder: an id, how
+ * often the binding was renewed, and a counter that is raised in both.
+ */
 const POSITION = { id: ulid, incarnation: integer(1, 2 ** 40), counter: integer(1, 2 ** 52) }
 const positionShape = record(POSITION)
 export type Position = Of<typeof positionShape>
-/** The position in the mark outside the folder. */
+/** Validates the id, incarnation and counter that are stored in the mark outside the data folder. */
 export const position: (value: unknown, at: string) => Position = positionShape
 
-/** What is known of the disk under the folder; empty: unknown. */
+/** The identifiers of the machine and the disk that hold the data folder. An empty string means that a value is unknown. */
 const FACTS = {
   machine: text(64, 0),
   product: text(64, 0),
@@ -231,7 +274,10 @@ const FACTS = {
 const factsShape = record(FACTS)
 export type Facts = Of<typeof factsShape>
 
-/** `meta/binding`: compared with the mark outside the folder (node/cluster/data-folder/binding-check.ts). */
+/**
+ * The record `meta/binding`, which is compared with the mark outside the data folder to detect a restored or copied
+ * folder (node/cluster/data-folder/binding-check.ts).
+ */
 const bindingShape = record({ ...POSITION, ...FACTS })
 export type Binding = Of<typeof bindingShape>
 const bindingRecord = codec('binding', bindingShape, 8_192)
@@ -242,27 +288,28 @@ export const bindingOp = (binding: Binding): Op => ({
   value: bindingRecord.encode(binding),
 })
 
-/** Undefined in a folder without a binding. */
+/** Returns the data folder's binding record, or `undefined` if it has none. */
 export function bindingIn(store: Pick<Store, 'recovered'>): Binding | undefined {
   const [found] = store.recovered(BINDING)
   return found === undefined ? undefined : bindingRecord.decode(found[1])
 }
 
 /**
- * `meta/replaced`: `peer replace` resumed the folder. State of a group that is older than its `floors` starts no VM
- * here: it may predate what the folder has lost. 0: unknown yet, so no state does. `generations`: those of the logs in
- * which the floors are positions. Absent in records of older versions.
+ * The record `meta/replaced`, which says that `peer replace` has resumed this data folder. `floors` has a log index for
+ * each group. A state below that index starts no VM here, because it may predate records that the folder has lost. A
+ * floor of 0 is not known yet, so no state starts a VM. `generations` has the log generations to which the floors
+ * refer, and is absent in records of older releases.
  */
 const replacedShape = record({
   incarnation: integer(1, 2 ** 40),
   atMs: integer(0, 2 ** 48),
   floors: record({ mesh: integer(0, 2 ** 52), site: integer(0, 2 ** 52) }),
-  /** Whether the VMs of moves that were in progress then are among the doubted ones. */
+  /** Whether the VMs that were moving at the time of the replacement have been marked as unconfirmed (`doubted`) yet. */
   moves: oneOf('unknown', 'doubted'),
   generations: optional(record({ mesh: integer(0, 2 ** 52), site: integer(0, 2 ** 52) })),
-  /** The folder was as new as its mark: it was moved, and not restored from a backup. */
+  /** Whether the folder was as new as its mark, which means that it was moved and not restored from a backup. */
   newest: optional(boolean),
-  /** Groups whose log has shown this peer every VM that it took before the replacement. */
+  /** For each group, whether its log has shown this peer every VM that the peer took before the replacement. */
   complete: optional(record({ mesh: boolean, site: boolean })),
 })
 export type Replaced = Of<typeof replacedShape>
@@ -278,7 +325,10 @@ export function replacedIn(store: Pick<Store, 'recovered'>): Replaced | undefine
   return found === undefined ? undefined : replacedRecord.decode(found[1])
 }
 
-/** `doubt/<vm>`: the VM's grant came with a replaced folder, and its group has not confirmed it since. */
+/**
+ * Returns the write of the record `doubt/<vm>`: the VM's grant came with a replaced data folder, and its group has not
+ * confirmed the grant since.
+ */
 export const unconfirmedOp = (vm: string): Op => ({
   kind: 'put',
   key: key('doubt', vm),
@@ -288,13 +338,16 @@ export const confirmedOp = (vm: string): Op => ({ kind: 'del', key: key('doubt',
 export const unconfirmedIn = (store: Pick<Store, 'recovered'>): string[] =>
   store.recovered(key('doubt')).map(([at]) => at.slice(key('doubt').length))
 
-/** Whether bytes are exactly what the codec makes of their value. */
+/** Returns a check that bytes stay exactly the same when the codec decodes and encodes them. */
 const written =
   <T>(kind: Codec<T>) =>
   (value: Uint8Array): boolean =>
     Buffer.compare(kind.encode(kind.decode(value)), value) === 0
 
-/** By key or key space. New fields must be optional and come last, or old records would not be recognised. */
+/**
+ * The checks for records without a checksum, by key or key space. New fields must be optional and come last, or old
+ * records would not be recognised.
+ */
 const WRITTEN: Readonly<Record<string, (value: Uint8Array) => boolean>> = {
   [key('meta', 'identity')]: written(identity),
   [LEFT]: written(leftRecord),
@@ -307,7 +360,7 @@ const WRITTEN: Readonly<Record<string, (value: Uint8Array) => boolean>> = {
   [key('peer')]: written(knownPeer),
 }
 
-/** Whether a value is a valid record of that key from a version that writes no checksums. */
+/** Returns whether a value is a valid record for the key `at`, as written by a release without checksums. */
 export function isPlainRecord(at: string, value: Uint8Array): boolean {
   try {
     return (WRITTEN[at] ?? WRITTEN[at.slice(0, at.indexOf('/') + 1)])?.(value) ?? false

@@ -1,11 +1,11 @@
 /**
  * The seal detects damage of the records that decide what a peer may do. (Raft's records have checks of their own.)
  * LevelDB skips what it cannot read of its log, and trusts what it reads in a table. So each record has a checksum
- * (checksums.ts), and each batch that changes one also writes the seal: the number of records of each kind, and a
+ * (checksums.ts), and each batch that changes a record also writes the seal: the number of records of each kind, and a
  * digest over them.
  *
  * Invariants:
- *   - A record that changed on disk is never returned. A lost one is noticed, unless everything written later is lost
+ *   - A record that changed on disk is never returned. A lost record is noticed, unless everything written later is lost
  *     too; the mark outside the folder detects that (node/cluster/data-folder/binding-check.ts).
  *   - A damaged store keeps its old seal, however often it is opened and written to, until `resealOp` accepts it as it
  *     is.
@@ -31,56 +31,77 @@ import { hasSum, isDigits, withSum } from './checksums.ts'
 const SEAL = key('meta', 'seal')
 const BOOTS = key('meta', 'boots')
 const IDENTITY = key('meta', 'identity')
-/** Read by LevelDB's adapter before anything else, and refused if it changed. */
+/**
+ * The key of the store's format version. The seal leaves it out, because LevelDB's adapter reads it before anything
+ * else, and refuses a changed value.
+ */
 const FORMAT = key('meta', 'format')
 
 const SPACES = (['meta', 'grant', 'promise', 'arrival', 'doubt', 'pin', 'publication', 'peer'] as const).map(
   (space) => key(space),
 )
-/** Kinds that `join` writes to the folder of a peer that was removed. */
+/** The kinds of records that `join` writes to the folder of a peer that was removed. */
 const JOINED: ReadonlySet<string> = new Set([IDENTITY, key('meta', 'left'), key('peer')])
 
-/** `digest` is the exclusive or of the records' digests, so that a write need not read the others. */
+/**
+ * The count and combined digest of one kind of record. `digest` is the XOR of the records' digests, so that a write
+ * need not read the other records.
+ */
 type Tally = { readonly count: number; readonly digest: bigint }
 const NONE: Tally = { count: 0, digest: 0n }
 
 const sealShape = record({
   boots: integer(0, 2 ** 52),
-  /** A copy: without it a folder cannot be opened, not even to replace it. */
+  /** A copy of the identity record, without which a folder cannot be opened, not even by `peer replace`. */
   identity: optional(bytes(4_096)),
-  /** Key prefixes that the seal covers: a later version may cover more. */
+  /** The key prefixes that this seal covers. A later release may cover more. */
   spaces: list(text(64), 32),
   kinds: dictionary(record({ count: integer(1, 2 ** 40), digest: text(16) }), 64),
 })
 const sealRecord = codec('seal', sealShape)
 
-/** Accepts the store as it is, and seals it again. Records that changed on disk move to `quarantine/records/`. */
+/**
+ * The operation that accepts a damaged store as it is, and seals it again. Records that changed on disk move to
+ * `quarantine/records/`.
+ */
 export const resealOp: Op = { kind: 'del', key: SEAL }
 
 export type CoveredBatch = {
   /** The batch with checksums, and with the seal if one is due. */
   readonly ops: readonly Op[]
-  /** The batch must be synced: otherwise a power cut may lose it and keep a later batch with a later seal. */
+  /**
+   * Whether the batch changes sealed records, and so must be synced. Otherwise a power cut could lose it but keep a
+   * later batch with a later seal.
+   */
   readonly isSealed: boolean
-  /** Call when the batch is written, before the next one is covered. */
+  /** Call this once the batch is written, before passing the next batch to `cover`. */
   readonly written: () => void
 }
 
 export class Seal {
   readonly damage: readonly Damage[]
-  /** The records that were found, in key order, without changed ones. */
+  /** The records that were found, in key order, except those that changed on disk. */
   readonly pairs: readonly Pair[]
   readonly #changed: readonly Pair[]
-  /** Sound records without a checksum, and restored ones: written with the next seal. */
+  /**
+   * The valid records that lack a checksum, and the records that were restored from the seal. Both are written with the
+   * next seal.
+   */
   readonly #unsummed: Map<string, Uint8Array>
-  /** Where they differ from those of `pairs`; undefined for a record that is not there. */
+  /**
+   * The digests of the records on disk that differ from `pairs`. The value is `undefined` for a record that is not on
+   * disk.
+   */
   readonly #digests = new Map<string, bigint | undefined>()
   #tallies: ReadonlyMap<string, Tally>
   #boots: number
   #identity: Uint8Array | undefined
   #isBroken: boolean
 
-  /** `found`: all records of the store. `check`: the simulator remembers the results for records that hosts share. */
+  /**
+   * Checks `found`, which has all records of the store, against the seal. The simulator passes its own `check`, which
+   * caches the results for records that hosts share.
+   */
   constructor(found: readonly Pair[], check: typeof checkRecord = checkRecord) {
     const changed: Pair[] = []
     const digests = new Map<string, bigint>()
@@ -121,7 +142,7 @@ export class Seal {
     this.pairs = restored.size === 0 ? sound : withChanges(sound, restored)
   }
 
-  /** Of a sealed record as it is on disk; undefined when there is none. */
+  /** Returns the digest of a sealed record as it is on disk, or `undefined` if there is no such record. */
   #digestAt(at: string): bigint | undefined {
     if (this.#digests.has(at)) return this.#digests.get(at)
     const value = isSealed(at) && at !== BOOTS ? valueAt(this.pairs, at) : undefined
@@ -211,7 +232,7 @@ const NOUNS: Readonly<Record<string, string>> = {
   [key('peer')]: 'known peer',
 }
 
-/** Describes damage to the operator; empty when there is none. */
+/** Describes damage for the operator. Returns an empty string if there is no damage. */
 export function describeDamage(damage: readonly Damage[]): string {
   const sentences = damage.map((each) => {
     const noun = NOUNS[each.keys]
@@ -229,11 +250,11 @@ export function describeDamage(damage: readonly Damage[]): string {
 const isSealed = (at: string): boolean =>
   at !== SEAL && at !== FORMAT && SPACES.some((space) => at.startsWith(space))
 
-/** Each record of `meta/` is a kind of its own. */
+/** Returns the kind under which the seal counts a record: its key prefix or, for a record in `meta/`, its whole key. */
 const kindOf = (at: string): string => (at.startsWith(key('meta')) ? at : at.slice(0, at.indexOf('/') + 1))
 
 export type CheckedRecord = {
-  /** With a correct checksum, or as versions without checksums write it. */
+  /** Whether the record has a correct checksum, or is a valid record of a release without checksums. */
   readonly isSound: boolean
   readonly isSummed: boolean
   readonly digest: bigint
@@ -259,8 +280,8 @@ const digestOf = (at: string, value: Uint8Array): bigint => {
 }
 
 /**
- * Updates `before` for records that changed: `now` has their new digests, undefined for deleted ones, `were` gives the
- * old ones.
+ * Returns the tallies `before`, updated for changed records. `now` has their new digests, with `undefined` for deleted
+ * records, and `were` returns their old digests.
  */
 function updateTallies(
   before: ReadonlyMap<string, Tally>,

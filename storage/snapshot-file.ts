@@ -1,5 +1,5 @@
 /**
- * The file format of `raft snapshot save`: a group's state at one index. Pure.
+ * The file format of `raft snapshot save`: a group's state at one index. This file is pure.
  *
  *   8 bytes  GODWITSN
  *   4 bytes  CRC-32 of the rest, big-endian
@@ -27,7 +27,7 @@ const fileShape = record({
   configuration,
   savedMs: counter,
   by: text(64),
-  /** The state, as in a snapshot of the log. */
+  /** The group's state, encoded as in a snapshot of its log. */
   data: bytes(SNAPSHOT_BYTES_MAX),
 })
 export type SnapshotFile = Of<typeof fileShape>
@@ -42,7 +42,7 @@ export function encodeSnapshotFile(file: SnapshotFile): Uint8Array {
   return out
 }
 
-/** @throws GodwitError DATA_CORRUPT for another or a damaged file. */
+/** Decodes a snapshot file. @throws GodwitError DATA_CORRUPT if the file is damaged or is not a snapshot. */
 export function decodeSnapshotFile(found: Uint8Array, path: string): SnapshotFile {
   const corrupt = (why: string): GodwitError => new GodwitError({ code: 'DATA_CORRUPT', what: path, why })
   const file = Buffer.from(found.buffer, found.byteOffset, found.length)

@@ -1,9 +1,9 @@
-/** Records as they were read from a store, in the order of their keys. */
+/** Searches and updates lists of a store's records that are sorted by key. */
 import { pastPrefix } from './keyspace.ts'
 
 export type Pair = readonly [key: string, value: Uint8Array]
 
-/** Keys are ASCII, so JavaScript orders them as LevelDB does. */
+/** Compares two records by key. Keys are ASCII, so JavaScript orders them as LevelDB does. */
 export const byKey = ([one]: Pair, [other]: Pair): number => (one < other ? -1 : 1)
 
 export const pairsBetween = (pairs: readonly Pair[], gte: string, lt: string): Pair[] =>
@@ -17,7 +17,7 @@ export function valueAt(pairs: readonly Pair[], key: string): Uint8Array | undef
   return pair?.[0] === key ? pair[1] : undefined
 }
 
-/** @param changes Undefined for a record that is deleted. */
+/** Returns the sorted records with `changes` applied. A value of `undefined` in `changes` deletes the record. */
 export function withChanges(
   pairs: readonly Pair[],
   changes: ReadonlyMap<string, Uint8Array | undefined>,

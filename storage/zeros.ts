@@ -1,6 +1,9 @@
 /** Finds and makes runs of zeros, of any length, with two small buffers. */
 
-/** Never handed out, so that no caller can change what counts as zeros. */
+/**
+ * The zeros with which `isZeros` compares. This buffer is never handed out, so that no caller can change what counts as
+ * zeros.
+ */
 const COMPARED = Buffer.alloc(64 * 1024)
 const PIECE = Buffer.alloc(256 * 1024)
 
@@ -12,7 +15,7 @@ export function isZeros(bytes: Uint8Array, start = 0, end = bytes.length): boole
   return true
 }
 
-/** So many zeros in all. The pieces are shared, and only to be read. */
+/** Yields buffers of zeros that add up to `bytes`. The buffers are shared, and must not be modified. */
 export function* zeroPieces(bytes: number): Generator<Buffer> {
   for (let left = bytes; left > 0; left -= PIECE.length) yield PIECE.subarray(0, left)
 }

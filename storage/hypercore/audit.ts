@@ -1,6 +1,6 @@
 /**
- * Checks the journal of a peer, or a copy: that the peer signed each entry (hypercore's tree), and that the journal of each boot is as long as
- * the next one says. Changes nothing.
+ * Checks the journal of a peer, or a copy: that the peer signed each entry (hypercore's tree), and that the journal of
+ * each boot is as long as the next boot's journal says. Changes nothing.
  */
 import type Hypercore from 'hypercore'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
@@ -12,11 +12,14 @@ import { coreKeyOf, openCore } from './remote-core.ts'
 type Options = {
   /** A core that is open already. */
   readonly open?: { readonly boot: number; readonly core: Hypercore | undefined }
-  /** The key with which the peer signs the journal of a boot. @throws if the copy has none that the peer signed. */
+  /**
+   * Returns the public key with which the peer signs the journal of a boot. @throws if a copy has no key that the peer
+   * has signed.
+   */
   readonly keyOf: (boot: number, core: Hypercore) => Promise<Uint8Array>
 }
 
-/** What the next journal can say of one. */
+/** The length and hash of one boot's journal, to compare with the link in the next boot's journal. */
 type End = { readonly boot: number; readonly length: number; readonly hash: string | undefined }
 
 export async function checkFolder(folder: string, { keyOf, open }: Options): Promise<JournalCheck[]> {
@@ -51,7 +54,7 @@ async function checkCore(
   let link: Link | undefined
   let last: Pick<BadEntry, 'atMs' | 'text'> = { atMs: 0, text: '' }
   for (let index = 0; index < core.length; index++) {
-    // Old entries are dropped, and the end of a copy may not have come.
+    // An absent entry is no fault: old entries are dropped, and the end of a copy may not have arrived.
     if (!(await core.has(index))) continue
     try {
       const proof = await core.proof({
@@ -73,7 +76,10 @@ async function checkCore(
   return { check: { boot, entries }, link }
 }
 
-/** Undefined if the journal before is the one that the link names, and whole. */
+/**
+ * Compares the previous boot's journal with the link that names it. Returns a failed check if that journal is missing,
+ * truncated or different.
+ */
 function gapBetween(before: End, link: Link): JournalCheck | undefined {
   const bad = (boot: number, index: number, why: string): JournalCheck => ({
     boot,
@@ -88,7 +94,10 @@ function gapBetween(before: End, link: Link): JournalCheck | undefined {
   return isSame ? undefined : bad(before.boot, 0, 'the next journal names another content')
 }
 
-/** Undefined for a copy whose end has not come. */
+/**
+ * Returns the hash of a core's Merkle tree, or `undefined` if the core is empty or is a copy whose last entry has not
+ * arrived.
+ */
 export async function hashOf(core: Hypercore): Promise<string | undefined> {
   const { length } = core
   return length > 0 && (await core.has(length - 1))
@@ -96,11 +105,11 @@ export async function hashOf(core: Hypercore): Promise<string | undefined> {
     : undefined
 }
 
-/** hypercore's codes are for programmers. */
+/** Describes an error for operators, to whom hypercore's error codes mean nothing. */
 function whyOf(error: unknown): string {
   const { code } = error as { code?: unknown }
   if (code === 'INVALID_SIGNATURE' || code === 'INVALID_CHECKSUM') return 'it is not what the peer signed'
   const failure = failureOf(error)
-  // Of hypercore and its database.
+  // Errors of hypercore and its database have the code INTERNAL, and are shown with their own message.
   return failure.code === 'INTERNAL' ? failure.why : describeFailure(failure)
 }

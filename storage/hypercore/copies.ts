@@ -1,6 +1,6 @@
 /**
- * Copies of the journals of other peers, in a folder for each peer, with a core for each boot like the peer's own. Folders are opened for a
- * page or a question and closed again, so copies take no memory meanwhile.
+ * Stores copies of the journals of other peers, in a folder for each peer, with a core for each boot like the peer's
+ * own. Folders are opened to add a page or answer a query, and closed again, so copies take no memory meanwhile.
  */
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -25,12 +25,12 @@ import { entryCodec, linkIn } from './entries.ts'
 import { addPage, OtherHistory, type Page, pageCodec } from './pages.ts'
 import { coreKeyOf, openCore } from './remote-core.ts'
 
-/** What a copy notes beside the core. */
+/** The metadata that a journal copy stores with its core. */
 const noteCodec = codec(
   'journal-copy',
   record({
     next: integer(0, 2 ** 40),
-    /** When the last page came, by the clock of this host. */
+    /** The time at which the last page arrived, by the clock of this host. */
     atMs: number(0, Number.MAX_SAFE_INTEGER),
     publicKey: bytes(32, 32),
     signature: bytes(64, 64),
@@ -39,12 +39,15 @@ const noteCodec = codec(
 type Note = ReturnType<typeof noteCodec.decode>
 const NOTE = 'godwit'
 
-/** Linux writes files within half a minute. */
+/**
+ * The longest span of entries that a power cut can plausibly remove from a journal. Linux writes files back within half
+ * a minute.
+ */
 const LOST_MS = 60_000
 
 type Options = {
   readonly folder: string
-  /** The public key in the id of a peer. */
+  /** Returns the public key that a peer's id contains. */
   readonly keyOf: (peer: PeerId) => Uint8Array
   readonly wallMs: () => number
 }
@@ -54,7 +57,7 @@ export function openJournalCopies({
   keyOf,
   wallMs,
 }: Options): JournalCopies & { close(): Promise<void> } {
-  /** One access after the other: a folder can be open once. */
+  /** The queue that runs accesses one at a time, because a core's folder can be open only once. */
   let queue: Promise<unknown> = Promise.resolve()
   const answer = <T>(done: Done<T>, run: () => Promise<T>): void => {
     const next = queue.then(run)
@@ -81,7 +84,10 @@ export function openJournalCopies({
   const owners = async (): Promise<string[]> => [
     ...new Set((await namesIn(folder)).map((name) => name.replace(/-\d+$/, ''))),
   ]
-  /** Older copies, the oldest first, with the times at which they were put aside. */
+  /**
+   * Returns the quarantined copies of a peer's earlier journals, oldest first, with the time at which each was
+   * quarantined.
+   */
   const asideOf = async (owner: PeerId): Promise<{ path: string; atMs: number }[]> =>
     (await namesIn(folder))
       .filter((name) => name.startsWith(`${owner}-`))
@@ -90,7 +96,8 @@ export function openJournalCopies({
   const putAside = async (owner: PeerId): Promise<void> => {
     const all = (await namesIn(folder)).filter((name) => name.includes('-'))
     const own = await asideOf(owner)
-    // What was put aside first is worth most: a peer that lies may replace its journal again and again.
+    // At the limit the current copy is deleted instead of an older copy. The earliest copies are the best evidence, and
+    // a dishonest peer may replace its journal again and again.
     if (own.length >= JOURNAL_REPLACED_MAX || all.length >= JOURNALS_REPLACED_MAX)
       return rm(folderOf(owner), { recursive: true })
     await rename(folderOf(owner), join(folder, `${owner}-${wallMs()}`))
@@ -153,7 +160,7 @@ export function openJournalCopies({
   }
 }
 
-/** Without its files in progress. */
+/** Lists the current and quarantined copies in the folder, without temporary files. */
 const namesIn = async (folder: string): Promise<string[]> =>
   (await readdir(folder).catch(() => [])).filter((name) => /^\w+(-\d+)?$/.test(name))
 
@@ -161,8 +168,9 @@ const isBehind = (head: JournalHead, { boot, length }: JournalPosition): boolean
   head.boot < boot || (head.boot === boot && head.length < length)
 
 /**
- * The first entry of a start names the journal before it: the copy should have the same. A power cut may take the end of a journal, so a few
- * seconds may be missing there.
+ * Returns why a page shows that the peer's journal was replaced, or `undefined` if it does not. The first entry of a
+ * boot links to the previous boot's journal, which must match the copy. A power cut may remove the end of a journal, so
+ * a few seconds may be missing there.
  */
 async function whyReplaced(folder: string, { boot, entries, first }: Page): Promise<string | undefined> {
   const [entry] = entries
@@ -188,7 +196,10 @@ async function whyReplaced(folder: string, { boot, entries, first }: Page): Prom
   }).catch(() => undefined)
 }
 
-/** The peer is about to send what is missing, so a damaged copy is dropped. */
+/**
+ * Returns the position up to which a journal has been copied. A damaged copy is deleted, because the peer is about to
+ * send the missing entries.
+ */
 async function positionIn(folder: string): Promise<JournalPosition | undefined> {
   for (const boot of (await bootsIn(folder)).reverse()) {
     const found = await newest(folder).catch(() => undefined)
@@ -198,7 +209,7 @@ async function positionIn(folder: string): Promise<JournalPosition | undefined> 
   return undefined
 }
 
-/** The copy of the newest boot. */
+/** Returns the position and metadata of the copy of the newest boot. */
 async function newest(folder: string): Promise<{ position: JournalPosition; note: Note } | undefined> {
   const boot = (await bootsIn(folder)).at(-1)
   if (boot === undefined) return undefined
@@ -212,7 +223,7 @@ async function newest(folder: string): Promise<{ position: JournalPosition; note
   }
 }
 
-/** The key of a copy, if the peer has signed it. */
+/** Returns a function that reads the key of a journal copy, and throws unless the peer has signed that key. */
 const signedKey =
   (identity: Uint8Array) =>
   async (boot: number, core: Hypercore): Promise<Uint8Array> => {

@@ -6,7 +6,7 @@ import { exit } from '../../protocols/exit.ts'
 import { serveParent } from '../files/workers/child.ts'
 
 export type Method = Exclude<keyof Core, 'key' | 'length'>
-/** A core that is not open in this process is opened first. */
+/** A call of a method on a core. If the core is not open in this process, it is opened first. */
 export type CoreCall = {
   readonly id: number
   readonly path: string
@@ -19,8 +19,9 @@ export type CoreAnswer =
   | { readonly error: Pick<NodeJS.ErrnoException, 'code' | 'message' | 'path'> }
 
 /**
- * RocksDB reserves this much of the disk for each open core, and 4 MiB more. Its default of 64 MiB can take all that is left of a disk,
- * again and again: the event of having room once more opens the journal.
+ * The size of RocksDB's write buffer. RocksDB reserves this much disk space, plus 4 MiB, for each open core. Its
+ * default of 64 MiB can fill a nearly full disk again and again, because the event that reports free space opens the
+ * journal.
  */
 const WRITE_BUFFER_BYTES = 1024 * 1024
 
@@ -40,7 +41,8 @@ async function answer({ args, id, method, options, path }: CoreCall): Promise<Co
     opening.catch(() => cores.delete(id))
     const core = await opening
     const result: unknown = await Reflect.apply(core[method], core, args)
-    // Its result refers to the core, and cannot be sent. It throws if a proof is wrong.
+    // The result of `verifyFullyRemote` refers to the core, and cannot be sent. It is not needed, because the method
+    // throws if a proof is wrong.
     const isInternal = method === 'verifyFullyRemote'
     return { result: isInternal ? undefined : result, key: core.key, length: core.length }
   } catch (error) {
@@ -50,8 +52,9 @@ async function answer({ args, id, method, options, path }: CoreCall): Promise<Co
 }
 
 /**
- * Without `allowBackup` hypercore refuses a folder that was moved or restored, because the same core might be continued twice. Here a core has
- * one writer for one start of the peer, and the data folder has a lock.
+ * Opens a core. Without `allowBackup` hypercore refuses a folder that was moved or restored, because the same core
+ * might be continued twice. That cannot happen here: a core has one writer for one start of the peer, and the data
+ * folder has a lock.
  */
 async function open(path: string, options: HypercoreOptions): Promise<Core> {
   const storage = Core.defaultStorage(path, { allowBackup: true, writeBufferSize: WRITE_BUFFER_BYTES })
@@ -59,7 +62,7 @@ async function open(path: string, options: HypercoreOptions): Promise<Core> {
   try {
     await core.ready()
   } catch (error) {
-    // hypercore leaves it open, and locked.
+    // After a failure, hypercore leaves its storage open and locked.
     await storage.close().catch(() => {})
     throw error
   }
@@ -67,7 +70,10 @@ async function open(path: string, options: HypercoreOptions): Promise<Core> {
   return core
 }
 
-/** RocksDB prints 40 KB of its options whenever it opens, and keeps a thousand such files. One that is deleted at once never reaches the disk. */
+/**
+ * Deletes RocksDB's debug logs. RocksDB logs 40 KB of options whenever it opens, and keeps a thousand such files. A
+ * file that is deleted at once never reaches the disk.
+ */
 async function removeDebugLogs(folder: string): Promise<void> {
   for (const name of await readdir(folder)) if (/^LOG(\.old\.\d+)?$/.test(name)) await rm(join(folder, name))
 }

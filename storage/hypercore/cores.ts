@@ -1,4 +1,4 @@
-/** Folders with one hypercore for each boot of a peer, and searches in them. */
+/** Lists and searches journal folders, which have one hypercore for each boot of a peer. */
 import { createPrivateKey, createPublicKey, hkdfSync, type KeyObject, sign, verify } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,13 +9,13 @@ import type { JournalEntry, JournalQuery } from '../journal.ts'
 import { entryCodec, linkIn, truncate } from './entries.ts'
 import { openCore } from './remote-core.ts'
 
-/** Before this date the clock of a host was not set yet, as without a battery. */
+/** A timestamp before this date means that the host's clock was not set yet, as on a host without a clock battery. */
 const CLOCK_SET_MS = Date.UTC(2025, 0)
 const READ_AHEAD = 64
 
 export const pathOf = (folder: string, boot: number): string => join(folder, String(boot).padStart(8, '0'))
 
-/** In ascending order. */
+/** Returns the numbers of the boots that have a journal in the folder, in ascending order. */
 export async function bootsIn(folder: string): Promise<number[]> {
   const names = await readdir(folder).catch(() => [])
   return names
@@ -24,7 +24,7 @@ export async function bootsIn(folder: string): Promise<number[]> {
     .sort((a, b) => a - b)
 }
 
-/** Closes it afterwards. */
+/** Opens a core, calls `run` with it, and closes the core afterwards. */
 export async function withCore<T>(path: string, run: (core: Hypercore) => Promise<T>): Promise<T> {
   const core = await openCore(path)
   try {
@@ -34,7 +34,7 @@ export async function withCore<T>(path: string, run: (core: Hypercore) => Promis
   }
 }
 
-/** Undefined for an entry that was dropped, or has not been copied. */
+/** Returns the entry at `index`, or `undefined` if it was dropped or has not been copied. */
 export async function entryAt(core: Hypercore, index: number): Promise<JournalEntry | undefined> {
   const block = await core.get(index, { wait: false })
   return block === null ? undefined : entryCodec.decode(block)
@@ -44,13 +44,16 @@ type Search = {
   readonly query: JournalQuery
   readonly limit: number
   looked: number
-  /** Older entries need not be looked at. */
+  /** Whether the search is complete, so that older entries need not be read. */
   isOver: boolean
-  /** The newest first. */
+  /** The matching entries, newest first. */
   readonly found: JournalEntry[]
 }
 
-/** @param open The core that is open already, with its boot. */
+/**
+ * Returns up to `limit` recent entries that match the query, oldest first. @param open The core that is open already,
+ * with its boot.
+ */
 export async function newestIn(
   folder: string,
   limit: number,
@@ -82,12 +85,14 @@ async function findNewest(core: Hypercore, search: Search): Promise<void> {
   const { found, limit, query } = search
   const { after, sinceMs = 0, wanted = () => true } = query
   for await (const entry of newestFirst(core)) {
-    // Of a copy the end may be missing, else only the beginning.
+    // Missing entries at the end are skipped, because a copy may lack its newest entries. Any other gap is the dropped
+    // beginning of the journal.
     if (entry === undefined && found.length === 0) continue
     if (entry === undefined) return
     if (entry.atMs < sinceMs) {
       search.isOver = entry.atMs >= CLOCK_SET_MS
-      // The clock was set later in this boot.
+      // If the entry looks old only because the clock was set later in this boot, the search continues with earlier
+      // boots.
       return
     }
     search.isOver = after?.(entry) === true
@@ -99,7 +104,10 @@ async function findNewest(core: Hypercore, search: Search): Promise<void> {
   }
 }
 
-/** Reads ahead, because each read is a round trip to another process. An entry that cannot be read throws only in its turn. */
+/**
+ * Yields a core's entries, newest first. It reads ahead, because each read is a round trip to another process. An
+ * unreadable entry throws only when it is reached.
+ */
 async function* newestFirst(core: Hypercore): AsyncGenerator<JournalEntry | undefined> {
   for (let end = core.length; end > 0; end -= READ_AHEAD) {
     const reads = Array.from({ length: Math.min(end, READ_AHEAD) }, (_, at) => entryAt(core, end - 1 - at))
@@ -110,18 +118,24 @@ async function* newestFirst(core: Hypercore): AsyncGenerator<JournalEntry | unde
 
 type KeyPair = { publicKey: Buffer; secretKey: Buffer }
 
-/** An Ed25519 key pair in libsodium's format: the secret key is the seed followed by the public key. */
+/**
+ * Derives the Ed25519 key pair of one boot, in libsodium's format: the secret key is the seed followed by the public
+ * key.
+ */
 export function keyPairOf(seed: Uint8Array, boot: number): KeyPair {
   const own = Buffer.from(hkdfSync('sha256', seed, '', `godwit journal, boot ${boot}`, 32))
   const publicKey = createPublicKey(privateKey(own)).export({ format: 'der', type: 'spki' }).subarray(-32)
   return { publicKey, secretKey: Buffer.concat([own, publicKey]) }
 }
 
-/** The peer's signature under the key of one of its boots. */
+/** Signs the journal key of one boot with the peer's identity key. */
 export const signBootKey = (seed: Uint8Array, boot: number, publicKey: Uint8Array): Buffer =>
   sign(null, claim(boot, publicKey), privateKey(seed))
 
-/** @param identity The public key of the peer. */
+/**
+ * Returns whether the peer has signed `publicKey` as the journal key of this boot. @param identity The public key of
+ * the peer.
+ */
 export function isConfirmed(
   identity: Uint8Array,
   boot: number,
@@ -138,6 +152,6 @@ const claim = (boot: number, publicKey: Uint8Array): Buffer =>
 const privateKey = (seed: Uint8Array): KeyObject =>
   createPrivateKey({ key: Buffer.concat([PKCS8_HEAD, seed]), format: 'der', type: 'pkcs8' })
 
-/** Headers of an Ed25519 key of 32 bytes (RFC 8410): private in PKCS #8, public in SPKI. */
+/** The DER headers of a 32-byte Ed25519 key (RFC 8410): PKCS #8 for a private key, and SPKI for a public key. */
 const PKCS8_HEAD = Buffer.from('302e020100300506032b657004220420', 'hex')
 const SPKI_HEAD = Buffer.from('302a300506032b6570032100', 'hex')

@@ -1,4 +1,4 @@
-/** An entry of a journal as bytes, within the bounds of its codec. */
+/** Encodes journal entries, and truncates them to the limits of their codec. */
 import { codec } from '../../protocols/codec.ts'
 import { JOURNAL_PARAMS_LENGTH_MAX } from '../../protocols/limits.ts'
 import { dictionary, integer, number, optional, record, type Shape, text } from '../../protocols/shape.ts'
@@ -6,7 +6,7 @@ import { JOURNAL_TEXT_LENGTH_MAX, type JournalEntry } from '../journal.ts'
 
 const NAME_LENGTH_MAX = 128
 const PARAMS_MAX = 16
-/** All texts at their longest, with 3 bytes for each character. */
+/** The size limit of an entry. It allows for all texts at their longest, with 3 bytes for each character. */
 export const ENTRY_BYTES_MAX = 16 * 1024
 
 const param: Shape<string | number> = (value, at) =>
@@ -35,7 +35,7 @@ export const truncate = ({ kind, subject, text, params, ...rest }: JournalEntry)
   ...(params !== undefined && { params: truncateParams(params) }),
 })
 
-/** The texts share JOURNAL_PARAMS_LENGTH_MAX characters. */
+/** Truncates an entry's parameters, so that their texts together have at most JOURNAL_PARAMS_LENGTH_MAX characters. */
 function truncateParams(params: NonNullable<JournalEntry['params']>): NonNullable<JournalEntry['params']> {
   let left = JOURNAL_PARAMS_LENGTH_MAX
   return Object.fromEntries(
@@ -51,8 +51,8 @@ function truncateParams(params: NonNullable<JournalEntry['params']>): NonNullabl
 }
 
 /**
- * The first entry of each boot's journal names the journal before it, with its length and hash: so one that is missing or cut shows. It is no
- * event, and is not listed.
+ * The kind of the first entry in each boot's journal. That entry links to the previous journal with its length and
+ * hash, so that a missing or truncated journal is detected. It is not an event, and is not listed.
  */
 const LINK = 'journal-link'
 

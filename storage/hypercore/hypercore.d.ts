@@ -31,7 +31,7 @@ declare module 'hypercore' {
   }
   type CoreStorage = { close(): Promise<void> }
   export default class Hypercore {
-    /** Of a core that one key signs. */
+    /** Returns the key of a core whose only signer is `publicKey`. */
     static key(publicKey: Uint8Array): Buffer
     static defaultStorage(
       folder: string,
@@ -47,7 +47,10 @@ declare module 'hypercore' {
     /** Drops entries from `start` to before `end`. Their hashes stay. */
     clear(start: number, end: number): Promise<unknown>
     treeHash(length: number): Promise<Buffer>
-    /** `nodes`: levels of the tree between the entry and a node that the receiver has. */
+    /**
+     * Returns a Merkle proof. `nodes` is the number of tree levels between the entry and a node that the receiver
+     * already has.
+     */
     proof(of: {
       readonly block?: { readonly index: number; readonly nodes: number }
       readonly upgrade?: { readonly start: number; readonly length: number }

@@ -2,11 +2,11 @@
  * The journal on hypercore: signed and hash-chained, with one core for each boot in a folder of its own.
  *
  * hypercore does not fsync, so a power cut may remove the end of a core. Continuing it under the same key would fork
- * its history, and a peer that had replicated the first one would reject the core for good. Hence every boot has a new
- * key, derived from the seed and a boot number that the store has made durable.
+ * its history, and a peer that had replicated the first history would reject the core for good. Hence every boot has a
+ * new key, derived from the seed and a boot number that the store has made durable.
  *
- * hypercore's process starts with the first batch, which waits longer than later ones, because a starting peer needs the CPU for other
- * work. A peer without entries never starts it.
+ * hypercore's process starts with the first batch, which waits longer than later ones, because a starting peer needs
+ * the CPU for other work. A peer without entries never starts it.
  */
 import { mkdir, rm } from 'node:fs/promises'
 import type Hypercore from 'hypercore'
@@ -35,36 +35,39 @@ export type HypercoreJournal = Journal & {
 
 export type Boot = {
   readonly folder: string
-  /** 32 secret bytes of this peer: its identity's. */
+  /** The 32-byte secret seed of this peer's identity key. */
   readonly seed: Uint8Array
-  /** Must be new for this seed. */
+  /** The boot number, which must never have been used with this seed. */
   readonly boot: number
 }
 
-/** How long entries are collected before they are written: a crash of this process loses at most these. */
+/**
+ * How long entries are collected before they are written. A crash of this process loses at most the entries of this
+ * period.
+ */
 const BATCH_MS = 1_000
-/** The same for the first batch of a boot, unless it has this many entries. */
+/** The first batch of a boot is collected for `FIRST_BATCH_MS`, unless it reaches `FIRST_BATCH_ENTRIES` entries. */
 const FIRST_BATCH_MS = 60_000
 const FIRST_BATCH_ENTRIES = 16
-/** Entries between looks for those that are too old: some hours. */
+/** The number of entries between two checks for expired entries, which typically is some hours of events. */
 const TRIM_ENTRIES = 256
 
-/** Opens no file yet. */
+/** Returns the journal of one boot. Its files are opened only when they are first needed. */
 export const openJournal = (boot: Boot): HypercoreJournal => new BootJournal(boot)
 
 class BootJournal implements HypercoreJournal {
   readonly #boot: Boot
   #waiting: JournalEntry[] = []
-  /** Entries dropped since the last batch because the queue was full. */
+  /** The number of entries that were dropped since the last batch because the queue was full. */
   #dropped = 0
   #timer: NodeJS.Timeout | undefined
   #timerMs = 0
   #core: Hypercore | undefined
-  /** The first entry that is kept, and the length when that was decided. */
+  /** The index of the first entry that is kept, and the core's length at the last trim. */
   #kept = { first: 0, length: 0 }
   #isOpened = false
   #closed = false
-  /** Writes and reads, one after the other. */
+  /** The queue that runs writes and reads one at a time. */
   #queue: Promise<unknown> = Promise.resolve()
 
   constructor(boot: Boot) {
@@ -83,12 +86,12 @@ class BootJournal implements HypercoreJournal {
     this.#flushWithin(first ? FIRST_BATCH_MS : BATCH_MS)
   }
 
-  /** Keeps an earlier deadline. */
+  /** Schedules a flush in `ms`, unless a flush with the same or a shorter delay is already scheduled. */
   #flushWithin(ms: number): void {
     if (this.#timer !== undefined && ms >= this.#timerMs) return
     clearTimeout(this.#timer)
     this.#timerMs = ms
-    // Its process starts while the batch is collected.
+    // This starts hypercore's process while the batch is still being collected.
     void this.#enqueue(async () => this.#core?.ready()).catch(() => {})
     this.#timer = setTimeout(() => void this.#enqueue(() => this.#flush()).catch(() => {}), ms).unref()
   }
@@ -121,7 +124,7 @@ class BootJournal implements HypercoreJournal {
     await this.#core?.close()
   }
 
-  /** Reads what waits as well. */
+  /** Flushes the waiting entries, so that `read` sees them, and passes its result to `done`. */
   #answer<T>(done: Done<T>, read: () => Promise<T>): void {
     const run = async (): Promise<T> => {
       await this.#flush()
@@ -159,13 +162,13 @@ class BootJournal implements HypercoreJournal {
     if (core.length >= this.#kept.length + TRIM_ENTRIES) await this.#trim(core, first.atMs)
   }
 
-  /** Drops the oldest entries: those above JOURNAL_ENTRIES_MAX, and those from before JOURNAL_AGE_MS_MAX. */
+  /** Drops the oldest entries: those beyond JOURNAL_ENTRIES_MAX, and those older than JOURNAL_AGE_MS_MAX. */
   async #trim(core: Hypercore, nowMs: number): Promise<void> {
     const { length } = core
     let first = Math.max(this.#kept.first, length - JOURNAL_ENTRIES_MAX)
     const isOld = async (index: number): Promise<boolean> =>
       ((await entryAt(core, index))?.atMs ?? 0) < nowMs - JOURNAL_AGE_MS_MAX
-    // Some stay in any case: the clock may be wrong.
+    // The newest JOURNAL_TAIL_MAX entries are kept whatever their age, because the clock may be wrong.
     while (first + TRIM_ENTRIES + JOURNAL_TAIL_MAX < length && (await isOld(first + TRIM_ENTRIES)))
       first += TRIM_ENTRIES
     if (first > this.#kept.first) await core.clear(this.#kept.first, first)
@@ -185,7 +188,10 @@ class BootJournal implements HypercoreJournal {
     return core
   }
 
-  /** A journal before this one that cannot be read is reported when it is checked. */
+  /**
+   * Appends the entry that links to the previous boot's journal. If that journal cannot be read, no link is written,
+   * and a check of the journal reports the damage.
+   */
   async #link(core: Hypercore, before: number | undefined): Promise<void> {
     if (before === undefined) return
     const link = await withCore(pathOf(this.#boot.folder, before), async (old) => ({
@@ -197,7 +203,7 @@ class BootJournal implements HypercoreJournal {
     if (link !== undefined) await core.append([entryCodec.encode(linkEntry(atMs, link))])
   }
 
-  /** From the newest boots, of which the copy may have some. */
+  /** Returns the next page for a copy that has reached `after`. Only the newest JOURNAL_COPY_BOOTS_MAX boots are copied. */
   async #page(after: JournalPosition | undefined): Promise<Uint8Array | undefined> {
     const { folder, seed } = this.#boot
     const open = this.#open()
@@ -233,14 +239,14 @@ const lostEntry = (dropped: number, { atMs, n }: JournalEntry): JournalEntry => 
   kind: 'journal',
   subject: '',
   text: `${dropped} entries found no room and are lost`,
-  // That of the last of them.
+  // This entry takes the sequence number of the last dropped entry.
   ...(n !== undefined && { n: n - 1 }),
 })
 
-/** Of earlier boots: all but the newest, and those whose last entry is too old. */
+/** Deletes the journals of earlier boots that are beyond JOURNAL_BOOTS_KEPT, or whose last entry is too old. */
 async function dropOld(folder: string, boots: readonly number[]): Promise<void> {
   for (const [at, boot] of boots.entries()) {
-    // Some stay in any case: the clock may be wrong.
+    // The newest boots are kept whatever their age, because the clock may be wrong.
     if (at >= boots.length - JOURNAL_COPY_BOOTS_MAX) return
     const isOver = at < boots.length - JOURNAL_BOOTS_KEPT + 1
     const isOld = async (core: Hypercore): Promise<boolean> => {

@@ -1,9 +1,9 @@
 /**
- * Pages: entries of a journal with the nodes of hypercore's tree that prove them, for a copy on another peer. A page continues where the copy
- * is, and needs nothing that the copy does not have.
+ * Makes and applies *pages*: entries of a journal with the nodes of hypercore's tree that prove them, for a copy on
+ * another peer. A page continues where the copy ends, and needs nothing that the copy does not have.
  *
- * hypercore signs only the newest length of a core. So a page first brings the tree of the copy to that length, and its entries follow from the
- * oldest to the newest, over several pages if there are many.
+ * hypercore signs only the newest length of a core. So a page first brings the tree of the copy to that length, and its
+ * entries follow from the oldest to the newest, over several pages if there are many.
  */
 import type Hypercore from 'hypercore'
 import type { TreeNode } from 'hypercore'
@@ -18,7 +18,7 @@ import { ENTRY_BYTES_MAX } from './entries.ts'
 
 const INDEX_MAX = 2 ** 40
 const DEPTH_MAX = 40
-/** Small entries: half of a page are nodes. */
+/** The most entries in a page. With small entries, Merkle nodes make up half of a page. */
 const PAGE_ENTRIES_MAX = 128
 
 const count = integer(0, INDEX_MAX)
@@ -29,13 +29,13 @@ const page = record({
   /** The key of this boot, signed by the peer. */
   publicKey: bytes(32, 32),
   signature: bytes(64, 64),
-  /** Absent if the copy has the tree already. */
+  /** The proof that extends the copy's Merkle tree to the core's length. It is absent if the copy has that tree already. */
   tree: optional(
     record({
       start: count,
       length: count,
       nodes: list(node, 2 * DEPTH_MAX),
-      /** As hypercore frames it. */
+      /** The signature of the tree, in hypercore's own encoding. */
       signature: bytes(128, 64),
     }),
   ),
@@ -49,20 +49,20 @@ const page = record({
 export type Page = Of<typeof page>
 export const pageCodec = codec('journal-page', page, JOURNAL_PAGE_BYTES_MAX)
 
-/** Of the copy of one boot: the length of its tree, and the first entry that it lacks. */
+/** The progress of the copy of one boot: the length of its Merkle tree, and the first entry that it lacks. */
 export type Progress = { readonly length: number; readonly next: number }
 
-/** Undefined if the copy has everything. */
+/** Returns the next page for a copy, or `undefined` if the copy has all entries. */
 export async function makePage(
   core: Hypercore,
   { length: start, next }: Progress,
   owner: Pick<Page, 'boot' | 'publicKey' | 'signature'>,
 ): Promise<Page | undefined> {
   const { length } = core
-  // A power cut has taken the end of this core, which the copy has.
+  // The copy may even be ahead, if a power cut has removed the end of this core.
   if (next >= length) return undefined
   let first = Math.max(next, length - JOURNAL_COPY_ENTRIES_MAX)
-  // Old entries are dropped.
+  // Old entries that the core has dropped are skipped.
   while (first < length && !(await core.has(first))) first++
   const tree = start < length ? await treePart(core, start) : undefined
   const entries: Page['entries'][number][] = []
@@ -78,7 +78,7 @@ export async function makePage(
   return { ...owner, ...(tree && { tree }), first, entries }
 }
 
-/** As MessagePack. */
+/** The size of one Merkle node in MessagePack. */
 const NODE_BYTES = 60
 
 async function treePart(core: Hypercore, start: number): Promise<NonNullable<Page['tree']>> {
@@ -88,10 +88,10 @@ async function treePart(core: Hypercore, start: number): Promise<NonNullable<Pag
   return { start, length, nodes: nodes.map(toNode), signature: plain(signature) }
 }
 
-/** The peer has signed another history than that of the copy. */
+/** The error for a peer that has signed a history that differs from the copy's. */
 export class OtherHistory extends Error {}
 
-/** Adds a page to a copy. @throws OtherHistory, or what hypercore says of a page that is not what the peer signed. */
+/** Adds a page to a copy. @throws OtherHistory, or hypercore's own error if the page is not what the peer signed. */
 export async function addPage(core: Hypercore, { entries, first, tree }: Page): Promise<void> {
   const nothing = { fork: 0, block: null, hash: null, seek: null, upgrade: null, manifest: null }
   if (tree !== undefined && tree.start + tree.length > core.length) {
@@ -114,7 +114,10 @@ export async function addPage(core: Hypercore, { entries, first, tree }: Page): 
   }
 }
 
-/** How far below its root of the tree an entry is: a tree of 13 entries has roots over 8, 4 and 1 of them. */
+/**
+ * Returns the depth of an entry below its root in the Merkle tree. For example, a tree of 13 entries has three roots,
+ * over 8, 4 and 1 entries.
+ */
 function depthAt(index: number, length: number): number {
   let [start, depth] = [0, Math.floor(Math.log2(length))]
   for (; depth > 0; depth--) {
@@ -126,7 +129,11 @@ function depthAt(index: number, length: number): number {
   return 0
 }
 
-/** The subtree that begins with an entry came with an earlier one, unless that is the first of the page. */
+/**
+ * Returns the number of trailing zero bits of `index`, which is the height of the largest subtree that begins at that
+ * entry. The entry's proof needs only that many levels, because the subtree's root came with an earlier entry of the
+ * page.
+ */
 function zerosOf(index: number): number {
   let zeros = 0
   for (let rest = index; rest > 0 && rest % 2 === 0; rest /= 2) zeros++

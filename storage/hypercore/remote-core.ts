@@ -1,10 +1,11 @@
 /**
- * Hypercores that run in a child process (core-process.ts). hypercore and its native libraries take 15 MiB and cannot be unloaded, and an idle
- * peer has no events.
+ * Hypercores that run in a child process (core-process.ts). hypercore and its native libraries take 15 MiB and cannot
+ * be unloaded, and an idle peer has no events.
  *
  *   none ──a call──▶ running ──IDLE_MS without a call, or a crash──▶ none
  *
- * A core outlives the process: the next one opens it again. Invariant: one process at a time, because a folder can be open once.
+ * A core outlives the process: the next process opens it again. Invariant: one process at a time, because a folder can
+ * be open only once.
  */
 import type Hypercore from 'hypercore'
 import type { HypercoreOptions } from 'hypercore'
@@ -12,7 +13,10 @@ import { Child } from '../files/workers/child.ts'
 import type { CoreAnswer, CoreCall, Method } from './core-process.ts'
 
 const PROGRAM = new URL('core-process.ts', import.meta.url)
-/** Events come in bursts, and are copied to other peers within seconds. A start takes 0.3 s of CPU. */
+/**
+ * How long hypercore's process stays when idle. Events come in bursts, and are copied to other peers within seconds.
+ * Starting the process takes 0.3 s of CPU.
+ */
 const IDLE_MS = 30_000
 
 let child: Child | undefined
@@ -49,12 +53,12 @@ export async function openCore(
     close: async () => void (await (child?.isEnding ? child.exited : child?.calls.call('close', id))),
   }
   await core.ready()
-  // A core whose folder has gone meanwhile must not begin again unnoticed.
+  // Reopening must not create the core, or a core whose folder was deleted meanwhile would silently start again empty.
   options = { ...first, createIfMissing: false }
   return core
 }
 
-/** The key of a core that one key signs. */
+/** Returns the key of a core whose only signer is `publicKey`. */
 export const coreKeyOf = (publicKey: Uint8Array): Promise<Buffer> => call('key', publicKey)
 
 async function call<T>(method: string, params: unknown): Promise<T> {

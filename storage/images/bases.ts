@@ -1,7 +1,7 @@
 /**
  * Port: chunks in the base files under guests' disks. Such a file is an image that was written once and never changes,
- * so it holds its chunks whatever happens to the store's. Other peers must not rely on it: it is deleted with the last
- * disk on it, and is not scrubbed.
+ * so it holds its chunks whatever happens to the store's copies. Other peers must not rely on a base: it is deleted
+ * with the last disk on it, and is not scrubbed.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -9,18 +9,21 @@ import { all } from '../../protocols/tasks.ts'
 import type { ChunkStore } from './chunk-store.ts'
 
 export type Bases = {
-  /** Size of each chunk's content if a base should hold it, in the order of `ids`; 0 if none does. */
+  /**
+   * Returns the size of each chunk that a base should hold according to its manifest, or 0 for other chunks, in the
+   * order of `ids`.
+   */
   find(ids: readonly ChunkId[], done: Done<number[]>): void
-  /** The chunk as a frame; CHUNK_MISSING when no base has that content after all. */
+  /** Returns the chunk as a frame. Fails with CHUNK_MISSING if no base actually has that content. */
   read(id: ChunkId, done: Done<Uint8Array>): void
 }
 
-/** Chunks packed to estimate the frame sizes of many. */
+/** The number of chunks that are compressed to estimate the frame sizes of many chunks. */
 const SAMPLE_MAX = 16
 
 /**
- * A chunk store that also serves what bases hold. For serving only: a caller that keeps chunks needs them in the store
- * itself.
+ * Wraps a chunk store so that it also serves the chunks in bases. Use it only for serving: a caller that keeps chunks
+ * needs them in the store itself.
  */
 export function withBases(chunks: ChunkStore, bases: Bases): ChunkStore {
   return {
@@ -59,7 +62,7 @@ export function withBases(chunks: ChunkStore, bases: Bases): ChunkStore {
   }
 }
 
-/** The store's methods; a spread would omit those of a class. */
+/** Returns the store's methods as a plain object, because a spread would omit the methods of a class. */
 const methodsOf = (chunks: ChunkStore): ChunkStore => ({
   has: (ids, done) => chunks.has(ids, done),
   sizes: (ids, done) => chunks.sizes(ids, done),

@@ -15,7 +15,7 @@ import { decodeSketch, encodeSketch, type Sketch } from './sketch.ts'
 export type ListHead = {
   readonly image: ImageId
   readonly blocks: number
-  /** CRC-32 of all fingerprints. */
+  /** The CRC-32 of all fingerprints. */
   readonly sum: number
 }
 
@@ -27,7 +27,7 @@ const LIST_SUM_AT = 44
 const HEAD_SUM_AT = 48
 export const LIST_HEAD_BYTES = 52
 
-/** Offset of a block's fingerprint. One past the last block it is the offset of the sketch. */
+/** Returns the file offset of a block's fingerprint. For the block after the last, it returns the offset of the sketch. */
 export const placeOf = (block: number): number => LIST_HEAD_BYTES + block * FINGERPRINT_BYTES
 
 export function encodeListHead({ image, blocks, sum }: ListHead): Uint8Array {
@@ -42,7 +42,7 @@ export function encodeListHead({ image, blocks, sum }: ListHead): Uint8Array {
   return head
 }
 
-/** @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are. */
+/** Decodes the header of a block list. @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are. */
 export function decodeListHead(encoded: Uint8Array): ListHead {
   const head = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)
   if (head.length !== LIST_HEAD_BYTES || head.readUInt32BE(0) !== MAGIC) return refuse('it is none')
@@ -62,7 +62,10 @@ export function encodeListTail(sketch: Sketch): Uint8Array {
   return Buffer.concat([sum, encoded])
 }
 
-/** @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are. */
+/**
+ * Decodes the sketch at the end of a block list. @throws GodwitError DATA_CORRUPT, and no other error, whatever the
+ * bytes are.
+ */
 export function decodeListTail(encoded: Uint8Array): Sketch {
   const tail = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)
   if (tail.length < 5 || crc32(tail.subarray(4)) !== tail.readUInt32BE(0))

@@ -11,30 +11,39 @@ import { type Manifest, nextReadable } from './manifest.ts'
 import type { Sketch } from './sketch.ts'
 
 export type BlockLists = {
-  /** Images with a block list, in order. */
+  /** Returns the images that have a block list, sorted. */
   list(): ImageId[]
-  /** Fails with NOT_FOUND, or with DATA_CORRUPT when the list changed on disk, which also removes it. */
+  /**
+   * Returns an image's sketch, which is a sample of its fingerprints. Fails with NOT_FOUND, or with DATA_CORRUPT if the
+   * list has changed on disk. A damaged list is also removed.
+   */
   sketch(image: ImageId, done: Done<Sketch>): void
-  /** Fingerprints of `count` blocks from `first` on, fewer at the disk's end. Fails as `sketch` does. */
+  /** Returns the fingerprints of `count` blocks from `first` on, or fewer at the disk's end. Fails as `sketch` does. */
   read(image: ImageId, first: number, count: number, done: Done<Uint8Array>): void
   /** Starts a new list, of an image with chunks of this size. */
   draft(chunkBytes: number): ListDraft
   remove(image: ImageId, done: Done<void>): void
 }
 
-/** Ends with `finish` or `drop`; a crash drops it as well. */
+/** A block list that is being written. Its owner must call `finish` or `drop`. A crash also drops the draft. */
 export type ListDraft = {
-  /** Fingerprints of all blocks of chunk `index`, in any order. Chunks that are not set are zeros. */
+  /**
+   * Sets the fingerprints of all blocks of chunk `index`. Chunks may be set in any order, and chunks that are not set
+   * are zeros.
+   */
   set(index: number, fingerprints: Uint8Array): void
-  /** Done when the list is on disk. It replaces an earlier one of the image. */
+  /** Stores the list, replacing any earlier list of the image, and calls `done` when it is on disk. */
   finish(of: Pick<Manifest, 'image' | 'bytes'>, done: Done<void>): void
   drop(): void
 }
 
-/** Fingerprints read from a list at once: 1 ms of work. */
+/** The number of fingerprints that are read from a list at once, which is about 1 ms of work. */
 export const LIST_PART_BLOCKS = 32 * 1024
 
-/** The first part from `part` on that has blocks with content: most of a large disk is empty. */
+/**
+ * Returns the first part of the list, from `part` on, that has non-zero blocks. This skips most of a large disk, which
+ * is empty.
+ */
 export function nextListPart(manifest: Manifest, part: number): number {
   const blocksOfChunk = manifest.chunkBytes / BLOCK_BYTES
   const chunk = nextReadable(manifest, Math.floor((part * LIST_PART_BLOCKS) / blocksOfChunk))

@@ -1,8 +1,8 @@
 /**
- * Compares two images of one size by their trees (merkle.ts), so that the work follows what differs.
+ * Compares two images of one size by their trees (merkle.ts), so that the work is proportional to the difference.
  *
- * Between peers a *sum* of 4 bytes stands for a leaf or for a *slice*, which is 8 hashes of a part. Sums only guide the transfer:
- * the image's name verifies the result.
+ * Between peers a *sum* of 4 bytes stands for a leaf or for a *slice*, which is 8 hashes of a part. Sums only guide the
+ * transfer: the image's name verifies the result.
  */
 import { crc32 } from 'node:zlib'
 import { MANIFEST_SLICE_CHUNKS } from '../../protocols/limits.ts'
@@ -25,15 +25,18 @@ export const PART_SLICES = PART_CHUNKS / MANIFEST_SLICE_CHUNKS
 export const isSameSize = (one: DiskSize, other: DiskSize): boolean =>
   one.bytes === other.bytes && one.chunkBytes === other.chunkBytes
 
-/** Whether item `at` of two lists is the same. */
+/** Returns whether item `at` is the same in two lists whose items have `bytes` bytes. */
 export const isSameAt = (one: Uint8Array, other: Uint8Array, at: number, bytes = HASH_BYTES): boolean =>
   Buffer.compare(one.subarray(at * bytes, (at + 1) * bytes), other.subarray(at * bytes, (at + 1) * bytes)) ===
   0
 
-/** A page of one image is valid only until a page of the other is read. */
+/**
+ * Buffers for copies of manifest pages, because a page of one image is valid only until a page of the other image is
+ * read.
+ */
 const [LEAVES, PART] = [Buffer.alloc(PART_BYTES), Buffer.alloc(PART_BYTES)]
 
-/** The chunks of a group that have content, and not that of `earlier`. Throws as `Hashes.part` does. */
+/** Returns the non-zero chunks of a group that differ from those of `earlier`. Throws as `Hashes.part` does. */
 export function changedIn({ hashes }: Manifest, earlier: Manifest, group: number): number[] {
   if (isSameAt(hashes.tops, earlier.hashes.tops, group)) return []
   earlier.hashes.leaves(group).copy(LEAVES)
@@ -55,7 +58,7 @@ function differentIn(page: Buffer, other: Buffer): number[] {
   return different
 }
 
-/** The sum of each leaf of a group: its first bytes. Throws as `Hashes.part` does. */
+/** Returns the first four bytes of each Merkle leaf of a group. Throws as `Hashes.part` does. */
 export function leafSums({ hashes }: Manifest, group: number): Buffer {
   const leaves = hashes.leaves(group)
   const sums = Buffer.alloc((leaves.length / HASH_BYTES) * SUM_BYTES)
@@ -64,7 +67,7 @@ export function leafSums({ hashes }: Manifest, group: number): Buffer {
   return sums
 }
 
-/** The CRC-32 of each of the PART_SLICES slices of a part; 0 beyond the end of the image. */
+/** Returns the CRC-32 of each of the PART_SLICES slices of a part, with 0 for slices beyond the end of the image. */
 export function sliceSums(page: Uint8Array): Buffer {
   const sums = Buffer.alloc(PART_SLICES * SUM_BYTES)
   for (let at = 0; at * SLICE_BYTES < page.length; at++)
@@ -72,7 +75,7 @@ export function sliceSums(page: Uint8Array): Buffer {
   return sums
 }
 
-/** The first chunk and the number of chunks of a group's slice. None lies beyond the end of the image. */
+/** Returns the first chunk and the number of chunks of a group's slice, without chunks beyond the end of the image. */
 export function sliceAt(size: DiskSize, group: number, slice: number): { first: number; chunks: number } {
   const first = group * GROUP_CHUNKS + slice * MANIFEST_SLICE_CHUNKS
   return { first, chunks: Math.max(0, Math.min(MANIFEST_SLICE_CHUNKS, chunkCount(size) - first)) }

@@ -1,6 +1,6 @@
 /**
- * Packs chunks into frames, and verifies frames from others: a frame's content must match the chunk's id. Memory is
- * bounded whatever the frame contains. A frame is one zstd frame, of any compression level.
+ * Packs chunks into frames, and verifies frames from other peers: a frame's content must match the chunk's id. Memory
+ * is bounded whatever the frame contains. A frame is one zstd frame, of any compression level.
  */
 import { hash, subtle } from 'node:crypto'
 import { promisify } from 'node:util'
@@ -15,16 +15,16 @@ import { unpackChunk } from './stored-content.ts'
 export const chunkIdOf = (content: Uint8Array): ChunkId => hash('sha256', content)
 
 /**
- * Level 1 takes three quarters of the time for 3 % more bytes, level 9 four times as long for 4 % less
- * (docs/internals/decisions/0014-ingest.md).
+ * The default zstd level. Level 1 takes three quarters of the time for 3 % more bytes, level 9 four times as long for 4
+ * % less (docs/internals/decisions/0014-ingest.md).
  */
 export const LEVEL = 3
 
-/** On the calling thread: 0.7 ms for 256 KiB. */
+/** Compresses a chunk into a frame on the calling thread, which takes 0.7 ms for 256 KiB. */
 export function pack(content: Uint8Array, level: number = LEVEL): Uint8Array {
   const options: ZstdOptions & { readonly pledgedSrcSize: number } = {
     params: { [constants.ZSTD_c_compressionLevel]: level },
-    // One call of zlib for the whole frame, not one for each 16 KiB.
+    // This buffer size lets zlib make the whole frame in one call, instead of one call for each 16 KiB.
     chunkSize: content.length + CHUNK_FRAME_SLACK,
     // With the size known zstd is a fifth faster. Node passes the option on, but its types lack it.
     pledgedSrcSize: content.length,
@@ -43,7 +43,10 @@ export function contentOf({ id, frame }: { readonly id: ChunkId; readonly frame:
   throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })
 }
 
-/** Unpacks a frame; undefined when the content does not match `id`. On the calling thread: 0.5 ms for 256 KiB. */
+/**
+ * Unpacks a frame on the calling thread, which takes 0.5 ms for 256 KiB. Returns `undefined` if the content does not
+ * match `id`.
+ */
 export function unpackSync(id: ChunkId, frame: Uint8Array, chunkBytes: number): Uint8Array | undefined {
   if (!fits(frame, chunkBytes)) return undefined
   try {
@@ -65,7 +68,7 @@ export async function unpack(
   return content?.length === chunkBytes && (await chunkIdInPool(content)) === id ? content : undefined
 }
 
-/** Whether the content of a frame matches `id`. The work takes one thread of libuv's pool at a time. */
+/** Returns whether the content of a frame matches `id`. The work takes one thread of libuv's pool at a time. */
 export async function isFrameOf(id: ChunkId, frame: Uint8Array, chunkBytes: number): Promise<boolean> {
   const blocks = fits(frame, chunkBytes) ? rawBlocks(frame, chunkBytes) : undefined
   if (blocks === undefined) {
@@ -73,7 +76,8 @@ export async function isFrameOf(id: ChunkId, frame: Uint8Array, chunkBytes: numb
     if (content !== undefined) free(content)
     return content !== undefined
   }
-  // Incompressible bytes stand in the frame as they are, so they need no decoder. But the pool hashes only one contiguous buffer.
+  // Incompressible bytes are stored in the frame as raw blocks, so they need no decoder. The blocks are copied
+  // together, because the thread pool hashes only one contiguous buffer.
   const content = lend(chunkBytes)
   let at = 0
   for (const block of blocks) {
@@ -87,14 +91,20 @@ export async function isFrameOf(id: ChunkId, frame: Uint8Array, chunkBytes: numb
 
 const decompressInPool = promisify(zstdDecompress)
 
-/** On a CPU without SHA instructions a chunk takes nearly a millisecond, for which the thread that renews leases should not stop. */
+/**
+ * Hashes a chunk in libuv's thread pool. Without SHA instructions that takes nearly a millisecond, for which the main
+ * thread, which renews leases, should not block.
+ */
 const chunkIdInPool = async (content: Uint8Array): Promise<ChunkId> =>
   Buffer.from(await subtle.digest('SHA-256', content as Uint8Array<ArrayBuffer>)).toString('hex')
 
 const fits = (frame: Uint8Array, chunkBytes: number): boolean =>
   chunkBytes >= 1 && chunkBytes <= CHUNK_BYTES_MAX && frame.length <= chunkBytes + CHUNK_FRAME_SLACK
 
-/** zlib stops at the first byte past the chunk; room for a few more saves a second call. */
+/**
+ * Returns options with which zlib stops at the first byte beyond the chunk's size. The slightly larger buffer saves a
+ * second call.
+ */
 const bounded = (chunkBytes: number): ZstdOptions => ({
   maxOutputLength: chunkBytes,
   chunkSize: chunkBytes + 64,

@@ -1,13 +1,13 @@
 /**
- * A set of chunks by the first 8 bytes of their names, in an open-addressed table (12-23 bytes a chunk). So all chunks
- * of 100 GiB of images take 8 MiB, those of a terabyte 64. Names with the same first bytes are mixed up: with a chance
- * of 1 in 10^6 one garbage chunk of a terabyte is kept too long, but none in use is ever collected.
+ * A set of chunks, keyed by the first 8 bytes of their ids, in an open-addressed table (12-23 bytes a chunk). All
+ * chunks of 100 GiB of images take 8 MiB, and those of a terabyte take 64 MiB. Ids with the same prefix collide. So
+ * with a chance of 1 in 10^6 one garbage chunk of a terabyte is kept too long, but no chunk in use is ever collected.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { HASH_BYTES } from './manifest.ts'
 
 const SLOTS_MIN = 8
-/** In a fuller table look-ups become slow. */
+/** The highest load factor of a hash table. Above it, look-ups become slow. */
 const LOAD_MAX = 0.7
 
 export class ChunkNames {
@@ -39,7 +39,7 @@ export class ChunkNames {
     return (first === 0 && second === 0) || this.#has(first, second)
   }
 
-  /** Whether any of these hashes is in the set. */
+  /** Returns whether any of these hashes is in the set. */
   hasAny(hashes: Uint8Array): boolean {
     const words = new DataView(hashes.buffer, hashes.byteOffset, hashes.length)
     for (let at = 0; at < hashes.length; at += HASH_BYTES) {
@@ -61,7 +61,10 @@ export class ChunkNames {
 }
 
 class Shard {
-  /** Two words a slot, both 0 if it is free. A name that starts with 8 zero bytes counts as a member of every set. */
+  /**
+   * The hash table. Each slot has two words, which are both 0 if it is free. So an id that starts with 8 zero bytes
+   * counts as a member of every set.
+   */
   #table = new Uint32Array(SLOTS_MIN * 2)
   #size = 0
 
@@ -70,7 +73,7 @@ class Shard {
     return this.#table[slot] === first && this.#table[slot + 1] === second
   }
 
-  /** Whether it is new. */
+  /** Adds an id, given as its first two words, and returns whether it was new. */
   add(first: number, second: number): boolean {
     const slot = this.#slotOf(first, second)
     if (this.#table[slot] === first && this.#table[slot + 1] === second) return false
@@ -80,7 +83,7 @@ class Shard {
     return true
   }
 
-  /** The slot of a name, or the free one where it belongs. A name is a hash, so its own bits spread the slots. */
+  /** Returns the slot of an id, or the free slot where it belongs. An id is already a hash, so it is not hashed again. */
   #slotOf(first: number, second: number): number {
     const table = this.#table
     const mask = table.length - 1

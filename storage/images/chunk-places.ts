@@ -1,17 +1,20 @@
 /**
- * Maps chunks to numbers, by the first 8 bytes of their names, in an open-addressed table of 12 bytes a slot (17 to 34
- * bytes a chunk). Names with the same first bytes are mixed up, so a caller must verify the chunk that it finds.
+ * Maps chunks to numbers, by the first 8 bytes of their ids, in an open-addressed table of 12 bytes a slot (17 to 34
+ * bytes a chunk). Ids with the same prefix collide, so a caller must verify the chunk that it finds.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { HASH_BYTES } from './manifest.ts'
 
 const SLOTS_MIN = 64
-/** In a fuller table look-ups become slow. */
+/** The highest load factor of the hash table. Above it, look-ups become slow. */
 const LOAD_MAX = 0.7
 const WORDS = 3
 
 export class ChunkPlaces {
-  /** Three words a slot: eight bytes of the name, and the place plus one; 0 if the slot is free. */
+  /**
+   * The hash table. Each slot has three words: two with the id's first eight bytes, and one with the chunk's number
+   * plus one, or 0 if the slot is free.
+   */
   #table = new Uint32Array(SLOTS_MIN * WORDS)
   #size = 0
 
@@ -20,8 +23,8 @@ export class ChunkPlaces {
   }
 
   /**
-   * Adds chunks by their hashes, 32 bytes each, at the places from `first` on. Zeros are skipped, and a known name
-   * keeps its place.
+   * Adds chunks by their hashes, 32 bytes each, with consecutive numbers from `first` on. Zeros are skipped, and a
+   * known chunk keeps its number.
    */
   addHashes(hashes: Uint8Array, first: number): void {
     const words = new DataView(hashes.buffer, hashes.byteOffset, hashes.length)
@@ -49,7 +52,7 @@ export class ChunkPlaces {
       if (old[at + 2] !== 0) this.#add(old[at] as number, old[at + 1] as number, old[at + 2] as number)
   }
 
-  /** The slot of a name, or the free one where it belongs. A name is a hash, so its own bits spread the slots. */
+  /** Returns the slot of an id, or the free slot where it belongs. An id is already a hash, so it is not hashed again. */
   #slotOf(one: number, two: number): number {
     const table = this.#table
     const mask = table.length / WORDS - 1

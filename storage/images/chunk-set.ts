@@ -18,7 +18,7 @@ export class ChunkSet {
     return this.#count
   }
 
-  /** Total size of these chunks. */
+  /** The total size of the chunks in the set. */
   get bytes(): number {
     return this.#bytes
   }
@@ -38,7 +38,8 @@ export class ChunkSet {
     ) {
       const [byte, bit] = [index >> 3, 1 << (index & 7)]
       const bits = this.#bits[byte] ?? 0
-      // A server that reports no holes has 16 TiB in one extent.
+      // Eight chunks are set at once where possible, because a server that reports no holes can send one extent of 16
+      // TiB.
       if (bits === 0 && bit === 1 && (index + 8) * this.#disk.chunkBytes <= end) {
         this.#bits[byte] = 0xff
         this.#count += 8
@@ -73,7 +74,7 @@ export class ChunkSet {
     if (batch.length > 0) yield batch
   }
 
-  /** The next byte with a chunk. Most of a sparse disk is skipped in large steps. */
+  /** Returns the next byte of the bitmap that has a bit set. Most of a sparse disk is skipped in large steps. */
   #nextByte(from: number): number {
     let at = from
     while (at < this.#bits.length) {

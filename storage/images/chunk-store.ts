@@ -16,24 +16,25 @@ import type { DiskSize, Tree } from './merkle.ts'
 export type FrameForm = 'compressed' | 'any'
 
 export type ChunkStore = {
-  /** Whether the store has each chunk, in the order of `ids`. */
+  /** Returns whether the store has each chunk, in the order of `ids`. */
   has(ids: readonly ChunkId[], done: Done<boolean[]>): void
   /**
-   * Size of each chunk's frame as `read` returns it, in the order of `ids`; 0 for a missing chunk. An estimate unless the chunk is stored
-   * whole. With `records` a patch counts with its own size.
+   * Returns the size of each chunk's frame as `read` would return it, in the order of `ids`, and 0 for a missing chunk.
+   * The size is an estimate unless the chunk is stored whole. With `records`, a patch counts with its own size.
    */
   sizes(ids: readonly ChunkId[], done: Done<number[]>, of?: 'frames' | 'records'): void
-  /** Disk space that the store takes, including garbage but not the index. */
+  /** Returns the disk space that the store takes, including garbage but not the index. */
   bytes(): number
   /**
-   * The stored frame. Fails with CHUNK_MISSING, or with CHUNK_CORRUPT when it changed on disk. A caller that only unpacks the frame asks
-   * for `any` form, so that a chunk that is held in a disk's file is not compressed first.
+   * Returns a chunk's frame. Fails with CHUNK_MISSING, or with CHUNK_CORRUPT when it changed on disk. A caller that
+   * only unpacks the frame asks for `any` form, so that a chunk that is held in a disk's file is not compressed first.
    */
   read(id: ChunkId, done: Done<Uint8Array>, form?: FrameForm): void
   /**
-   * Stores a frame whose content has `chunkBytes` bytes. A borrowed buffer (protocols/buffers.ts) is free again when
-   * done. Done when a crash of this process cannot lose the chunk any more; a power cut still can until `sync`.
-   * CHUNK_CORRUPT when the content does not match `id`: nothing is stored then. `like`: as in `Packed`.
+   * Verifies and stores a frame whose content has `chunkBytes` bytes. It calls `done` once a crash of this process
+   * cannot lose the chunk. A power cut still can, until `sync`. A borrowed buffer (protocols/buffers.ts) may be reused
+   * after `done`. If the content does not match `id`, it stores nothing and fails with CHUNK_CORRUPT. `like` has the
+   * same meaning as in `Packed`.
    */
   write(id: ChunkId, frame: Uint8Array, chunkBytes: number, done: Done<void>, like?: ChunkId): void
   /**
@@ -42,59 +43,74 @@ export type ChunkStore = {
    */
   put(packed: readonly Packed[], done: Done<void>): void
   /**
-   * Done when everything written before survives a power cut. Fails when some of it was lost; the store does not have
-   * that any more. With `hold` it also fails when another call noticed the loss since the hold was taken. Work that was
-   * done under the hold must be repeated then.
+   * Makes all earlier writes survive a power cut. Fails if some of them were lost, in which case the store no longer
+   * has those chunks. With `hold` it also fails if another call has noticed a loss since the hold was taken. The work
+   * that was done under the hold must then be repeated.
    */
   sync(done: Done<void>, hold?: Hold): void
   /**
-   * Protects all chunks that are looked up or written from now on, by any caller, from collection until `release`. Ends
-   * with the process.
+   * Returns a *hold*, which protects all chunks that any caller looks up or writes from now on from garbage collection.
+   * The hold lasts until `release`, or until the process exits.
    */
   hold(): Hold
-  /** Removes unused chunks; one collection at a time. A crash at any point loses no chunk in use. */
+  /** Removes unused chunks. Only one collection may run at a time. A crash at any point loses no chunk in use. */
   collect(collection: Collection, done: Done<Collected>): void
   /**
    * Verifies stored chunks, from where the last call ended, also across restarts, up to `bytesMax` bytes or the last
-   * chunk. Removes chunks that changed on disk. One call at a time.
+   * chunk. Removes chunks that changed on disk. Only one call may run at a time.
    */
   scrub(scrub: Scrub, done: Done<Scrubbed>): void
-  /** The chunks that the disk has damaged and that are not whole again, whichever call has found them, also before a restart. */
+  /**
+   * Returns the chunks that the disk has damaged and that have not been repaired. It includes damage that any call has
+   * found, even before a restart.
+   */
   damaged?(done: Done<Damaged>): void
-  /** What a new chunk may be a patch on, instead of `like` in its `Packed`: it then need not be compressed whole. Call it under a hold. */
+  /**
+   * Returns the base on which the caller may make a new chunk's patch itself. Unlike passing `like` in `Packed`, this
+   * saves compressing the whole chunk. Call it under a hold.
+   */
   baseOf?(like: ChunkId, done: Done<NewBase | undefined>): void
-  /** For each pair, a patch from its second chunk to its first, if the store has that without reading either. */
+  /**
+   * Returns, for each pair, a patch from its second chunk to its first, if the store can make that patch without
+   * reading either chunk.
+   */
   patches?(pairs: readonly (readonly [ChunkId, ChunkId])[], done: Done<(StoredPatch | undefined)[]>): void
-  /** Until this is first true the store writes only whole frames, which earlier versions read. */
+  /**
+   * Sets the condition for writing patches and references. Until it is first true, the store writes only whole frames,
+   * which earlier releases can read.
+   */
   linkWhile?(isAllowed: () => boolean): void
 }
 
-/** `lastFoundMs`: when the newest of them was found, by the wall clock. */
+/** The damaged chunks, and the wall-clock time at which the latest damage was found. */
 export type Damaged = { readonly chunks: readonly ChunkId[]; readonly lastFoundMs: number }
 
 export type Packed = {
   readonly id: ChunkId
   readonly frame: Uint8Array
   readonly chunkBytes: number
-  /** The chunk that its disk had at the same place before. The store may keep only the blocks that differ. */
+  /**
+   * The chunk that the disk previously had at the same offset. The store may keep only the blocks that differ from that
+   * chunk.
+   */
   readonly like?: ChunkId | undefined
-  /** From `baseOf`: the frame is a patch. */
+  /** The link that `baseOf` returned, if the frame is a patch. */
   readonly link?: NewBase['link'] | undefined
 }
 
 export type NewBase = PatchBase & {
-  /** Of a patch on it. */
+  /** The largest size that a patch on this base may have. */
   readonly bytesMax: number
   readonly link: { readonly base: ChunkId; readonly wholeBytes: number }
 }
 
-/** `wholeBytes`: about the size of the whole chunk's frame. */
+/** A patch from the store. `wholeBytes` is roughly the size that the chunk would have as a whole frame. */
 export type StoredPatch = { readonly frame: Uint8Array; readonly wholeBytes: number }
 
 export type Collection = {
   /**
-   * Called once, when chunks in use are protected (chunks-in-use.ts). Returns the chunks to keep; if it fails nothing
-   * is removed.
+   * Returns the chunks to keep. It is called once, after the chunks in use have been protected (chunks-in-use.ts). If
+   * it fails, nothing is removed.
    */
   mark(done: Done<ChunkNames>): void
   /**
@@ -102,21 +118,24 @@ export type Collection = {
    * chunk is removed, whatever that costs.
    */
   readonly liveMax: number
-  /** Limit for copying. */
+  /** The rate limit for copying used chunks. */
   readonly bytesPerSecondMax: number
-  /** Also copies chunks that are not encrypted with the current key, however many are in use, and those in files of deleted disks. */
+  /**
+   * Whether to also copy chunks that are not encrypted with the current key, however much of their segment is in use,
+   * and chunks in the files of deleted disks.
+   */
   readonly renew?: boolean
-  /** Once true the collection soon ends with CANCELLED; what it has removed stays removed. */
+  /** Once this returns true, the collection soon ends with CANCELLED. Chunks that it has removed stay removed. */
   readonly isCancelled?: () => boolean
-  /** Only counts unused chunks. */
+  /** Whether to only count the unused chunks, without removing them. */
   readonly dryRun?: boolean
 }
 
 export type Collected = {
   readonly chunks: number
-  /** Freed disk space; with `dryRun` the size of the unused chunks, which a `liveMax` of 1 would free. */
+  /** The freed disk space. With `dryRun` it is the size of the unused chunks, which a `liveMax` of 1 would free. */
   readonly bytes: number
-  /** With `dryRun`: what the store takes in each pool. */
+  /** The space that the store takes in each pool. It is set only with `dryRun`. */
   readonly pools?: Readonly<Record<string, PoolShare>>
 }
 
@@ -127,24 +146,36 @@ export type Scrub = { readonly bytesMax: number; readonly bytesPerSecondMax: num
 export type Scrubbed = {
   readonly chunks: number
   readonly bytes: number
-  /** Removed from the store. */
+  /** The damaged chunks that the scrub found and removed from the store. */
   readonly damaged: readonly ChunkId[]
-  /** The last chunk was reached; the next call starts with the first. */
+  /** Whether the scrub reached the last chunk, so that the next call starts with the first. */
   readonly wrapped: boolean
 }
 
 export type ManifestStore = {
-  /** Why `list` may lack images whose chunks are here. */
+  /** The reason why `list` may lack images whose chunks are in the store, if there is such a reason. */
   readonly whyIncomplete?: Failure | undefined
-  /** Images with a manifest here, whether or not all of their chunks are. They may be 300,000, so they are not sorted. */
+  /**
+   * Returns the images that have a manifest here, whether or not all their chunks are stored. The list is unsorted,
+   * because it may have 300,000 entries.
+   */
   list(): ImageId[]
-  /** Whether `list` has the image. */
+  /** Returns whether the store has a manifest of the image. */
   has(image: ImageId): boolean
-  /** Images whose manifest changed on disk; unusable until it is stored or received again. */
+  /**
+   * Returns the images whose manifest has changed on disk. They are unusable until the manifest is stored or received
+   * again.
+   */
   damaged(): ImageId[]
-  /** DATA_CORRUPT when the manifest changed on disk. Later reads of its hashes are verified as well (manifest.ts). */
+  /**
+   * Returns an image's manifest. Fails with DATA_CORRUPT if the manifest has changed on disk. Later reads of its hashes
+   * are verified too (manifest.ts).
+   */
   get(image: ImageId, done: Done<Manifest>): void
-  /** Done when the manifest is on disk. IMAGE_INVALID when it does not match its name. */
+  /**
+   * Stores a manifest, and calls `done` when it is on disk. Fails with IMAGE_INVALID if the manifest does not match its
+   * image id.
+   */
   put(manifest: Manifest, done: Done<void>): void
   remove(image: ImageId, done: Done<void>): void
   /**
@@ -153,37 +184,43 @@ export type ManifestStore = {
    */
   walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>, seen?: Seen): void
   /**
-   * Starts a manifest whose hashes arrive bit by bit. IMAGE_INVALID at its end unless it is that of `image`, where one
-   * is given.
+   * Starts a manifest whose hashes arrive gradually. If `image` is given, finishing the draft fails with IMAGE_INVALID
+   * unless the result is that image.
    */
   begin(size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void
   /**
-   * As `begin`, but chunks that are not set are those of `base`, as far as both disks reach. Between disks of one size it costs what
-   * is set. The base may be deleted at any time.
+   * Works like `begin`, but chunks that are not set come from `base`, up to the end of the shorter disk. For disks of
+   * equal size, the cost is proportional to the hashes that are set. The base may be deleted at any time.
    */
   derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void
-  /** While this is false `derive` copies its base, in the format that earlier versions read. */
+  /**
+   * Sets the condition for sharing pages between manifests. While it is false, `derive` copies its base, in the format
+   * that earlier releases can read.
+   */
   shareWhile(isAllowed: () => boolean): void
   /**
-   * Starts or continues the manifest of a tree. Groups of an earlier attempt are kept, also across restarts. The caller
-   * verifies new ones.
+   * Starts or resumes receiving the manifest with this Merkle tree. Groups from an earlier attempt are kept, even
+   * across restarts. The caller verifies new groups.
    */
   receive(tree: Tree, done: Done<IncompleteManifest>): void
-  /** The tree of an incomplete manifest. */
+  /** Returns the Merkle tree of a partly received manifest of the image, if there is one. */
   pending(image: ImageId, done: Done<Tree | undefined>): void
 }
 
-/** `missing`: groups that are not here yet. `drop` keeps what has arrived for the next attempt. */
+/**
+ * A partly received manifest. `missing` lists the groups that have not arrived. The draft's `drop` keeps the received
+ * groups for the next attempt.
+ */
 export type IncompleteManifest = { readonly draft: ManifestDraft; readonly missing: readonly number[] }
 
 /** An incomplete manifest. It takes no memory. Its owner must finish or drop it. */
 export type ManifestDraft = {
   /**
-   * Hashes of chunks from `index` on, in any order. Chunks that are not set are zeros. Throws GodwitError DISK_FULL or
-   * IO.
+   * Sets the hashes of chunks from `index` on. Calls may come in any order. Chunks that are not set are zeros. Throws
+   * GodwitError DISK_FULL or IO.
    */
   set(index: number, hashes: Uint8Array): void
-  /** Names and stores the manifest; on failure it is dropped. */
+  /** Computes the image id and stores the manifest. On failure the draft is dropped. */
   finish(done: Done<Manifest>): void
   drop(): void
 }

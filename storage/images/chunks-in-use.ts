@@ -1,7 +1,7 @@
 /**
- * Protects chunks from garbage collection while an operation uses them, although no manifest names them yet. An import
- * learns that a chunk is stored and does not store it again, minutes before its manifest exists; a source has told a
- * downloader that it has a chunk.
+ * Protects chunks from garbage collection while an operation uses them, although no manifest names them yet. For
+ * example, an import learns that a chunk is stored and does not store it again, minutes before its manifest exists. Or
+ * a source has told a downloader that it has a chunk.
  *
  * Epoch-based reclamation (Fraser 2004, section 5.2.3): a collection starts a new epoch. While any hold is open or a
  * collection runs, each chunk that is looked up or written is added to the epoch's set. A set is deleted once all holds
@@ -15,17 +15,20 @@ import { ChunkNames } from './chunk-names.ts'
 
 export type Hold = { release(): void }
 
-/** The failure by which chunks may have been lost that were used under a hold. */
+/** A failure that may have lost chunks that were used under a hold. */
 type Loss = { readonly why: unknown }
 
 export class ChunksInUse {
   #epoch = 0
-  /** A merge of an overlay counts as one (storage/files/in-place/in-place.ts). */
+  /**
+   * The number of running garbage collections. A merge of an overlay counts as a collection
+   * (storage/files/in-place/in-place.ts).
+   */
   #collections = 0
-  /** Number of open holds by the epoch in which they started; oldest first. */
+  /** The number of open holds for each epoch in which holds started, oldest epoch first. */
   readonly #openHolds = new Map<number, number>()
   readonly #used = new Map<number, ChunkNames>()
-  /** Holds under which a chunk may have been used that the disk has lost since. */
+  /** The holds that were open when the disk lost chunks, and that may therefore have used a lost chunk. */
   readonly #losses = new WeakMap<Hold, Loss>()
   readonly #holds = new Set<Hold>()
 
@@ -45,18 +48,19 @@ export class ChunksInUse {
     return hold
   }
 
-  /** The disk has lost chunks, which any open hold may have used. */
+  /** Records for every open hold that the disk has lost chunks, because any hold may have used them. */
   reportLoss(why: unknown): void {
     for (const hold of this.#holds) this.#losses.set(hold, { why })
   }
 
-  /** The loss to report to a hold. */
+  /** Returns the loss of chunks that happened while the hold was open, if any. */
   lossOf(hold: Hold): Loss | undefined {
     return this.#losses.get(hold)
   }
 
   /**
-   * A chunk is about to be looked up or written. Called before the look-up, so that no collection can run in between.
+   * Marks a chunk as in use. Call it before looking up or writing the chunk, so that no collection can remove the chunk
+   * in between.
    */
   markUsed(id: ChunkId): void {
     if (this.#openHolds.size === 0 && this.#collections === 0) return
@@ -70,7 +74,7 @@ export class ChunksInUse {
     return false
   }
 
-  /** A collection starts; called before it marks anything. */
+  /** Starts a new epoch for a collection. Call it before the collection marks anything. */
   startCollection(): void {
     this.#epoch++
     this.#collections++
@@ -82,7 +86,8 @@ export class ChunksInUse {
   }
 
   #deleteOldSets(): void {
-    // A manifest that was added after the collection marked may name these chunks.
+    // The sets are kept while a collection runs, because a manifest that was added after its mark phase may name their
+    // chunks.
     if (this.#collections > 0) return
     const [oldest = Infinity] = this.#openHolds.keys()
     for (const epoch of this.#used.keys()) if (epoch < oldest) this.#used.delete(epoch)

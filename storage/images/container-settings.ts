@@ -1,6 +1,7 @@
 /**
- * What the image of a container says about how to run it. The image is EROFS, filled up to whole MiB; its last SETTINGS_BYTES hold
- * the settings as JSON, followed by zeros, so that a host reads them without a mount. Pure.
+ * Encodes the settings that say how to run a container's image. The image is EROFS, padded to whole MiB; its last
+ * SETTINGS_BYTES hold the settings as JSON, followed by zeros, so that a host reads them without a mount. This file is
+ * pure.
  *
  * Any file can end like this. Only `container` in a site's catalog says that a peer has made the file system.
  */
@@ -23,12 +24,12 @@ export type ContainerArch = (typeof CONTAINER_ARCHS)[number]
 
 export const DIGEST = /^sha256:[0-9a-f]{64}$/
 
-/** What a catalog says of such an image. */
+/** The metadata of a container's image in a site's catalog. */
 export const containerImage = record({
   arch: oneOf(...CONTAINER_ARCHS),
-  /** Made from a root file system: it boots its own init. */
+  /** Whether the image was made from a root file system that boots its own init. */
   system: optional(boolean),
-  /** Of what it was made from. Not in the settings, so that a registry and an archive give the same image. */
+  /** The digest of the image's source. It is not in the settings, so that a registry and an archive give the same image. */
   digest: optional(matching(DIGEST, 'a digest')),
 })
 export type ContainerImage = Of<typeof containerImage>
@@ -38,7 +39,7 @@ const words = list(word, SETTINGS_BYTES)
 const ID_MAX = 2 ** 32 - 2
 const id = integer(0, ID_MAX)
 
-/** The number of a user or a group. */
+/** Parses the numeric id of a user or a group. Returns `undefined` if the text is not a valid id. */
 export const idOf = (typed: string): number | undefined =>
   /^\d+$/.test(typed) && Number(typed) <= ID_MAX ? Number(typed) : undefined
 
@@ -48,27 +49,27 @@ const settingsShape = record({
   system: boolean,
   entrypoint: words,
   command: words,
-  /** `NAME=value` */
+  /** The environment variables, each as `NAME=value`. */
   env: words,
-  /** These three are empty when the image does not say. */
+  /** `user`, `workdir` and `stopSignal` are empty if the image does not specify them. */
   user: word,
   workdir: word,
   stopSignal: word,
   /** Folders in which the image expects volumes. */
   volumes: words,
-  /** From its /etc/passwd and /etc/group. */
+  /** The accounts from the image's /etc/passwd and /etc/group. */
   users: list(record({ name: word, uid: id, gid: id, home: word }), SETTINGS_BYTES),
   groups: list(record({ name: word, gid: id, members: words }), SETTINGS_BYTES),
 })
 export type ContainerSettings = Of<typeof settingsShape>
 
-/** Undefined if they do not fit. */
+/** Encodes the settings, padded to SETTINGS_BYTES. Returns `undefined` if they do not fit. */
 export function encodeSettings(settings: ContainerSettings): Buffer | undefined {
   const json = Buffer.from(JSON.stringify(settings))
   return json.length < SETTINGS_BYTES ? Buffer.concat([json], SETTINGS_BYTES) : undefined
 }
 
-/** Undefined if there are none. @param last The last SETTINGS_BYTES of an image */
+/** Decodes the settings from the last SETTINGS_BYTES of an image. Returns `undefined` if the image has none. */
 export function decodeSettings(last: Buffer): ContainerSettings | undefined {
   try {
     return settingsShape(JSON.parse(last.toString('utf8', 0, last.indexOf(0))), 'settings')

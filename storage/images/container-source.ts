@@ -1,26 +1,32 @@
-/** How an operator names the image of a container. Pure, and small: the CLI loads it. */
+/**
+ * Parses the names with which an operator refers to a container's image. This file is pure and small, because the CLI
+ * loads it.
+ */
 import type { ContainerArch } from './container-settings.ts'
 
-/** Some registries take a whole key file as a password. */
+/** The length limit of a registry password. It is large because some registries take a whole key file as the password. */
 export const REGISTRY_SECRET_MAX = 16_384
 
 export type RegistryLogin = {
   readonly user: string
   readonly password: string
-  /** Some registries give this at a login, in place of a password. */
+  /** A token that some registries issue at login, to be used instead of a password. */
   readonly identityToken?: string | undefined
 }
 
-/** With these a source is a container, whatever it looks like. */
+/**
+ * The options for importing a container. If they are given, the source is treated as a container, whatever it looks
+ * like.
+ */
 export type ContainerTerms = {
-  /** Absent: the only one of the image, or else that of this host. */
+  /** The architecture to import. The default is the image's only architecture, or else that of this host. */
   readonly arch?: ContainerArch | undefined
-  /** Which image of an archive with several. */
+  /** The tag that selects one image from an archive with several. */
   readonly tag?: string | undefined
   readonly login?: RegistryLogin | undefined
-  /** Allows plain HTTP, and any certificate. */
+  /** Whether to allow plain HTTP, and to accept any certificate. */
   readonly insecure?: boolean | undefined
-  /** Certificates as PEM, trusted beside those of the host. */
+  /** CA certificates in PEM format, which are trusted in addition to the host's. */
   readonly ca?: string | undefined
 }
 
@@ -34,9 +40,9 @@ export const REFERENCE_FORM =
 
 export type Reference = {
   readonly host: string
-  /** `HOST/NAME` */
+  /** The repository, as `HOST/NAME`. */
   readonly repository: string
-  /** `:TAG`, or `@DIGEST` if there is one. */
+  /** The version as `@DIGEST` if the reference has a digest, and otherwise as `:TAG`. */
   readonly version: string
 }
 
@@ -57,5 +63,5 @@ const ARCHS = new Map<string, ContainerArch>([
   ...['arm64', 'aarch64', 'arm64/v8'].map((name) => [name, 'arm64'] as const),
 ])
 
-/** Takes the names of Linux, Docker and Node. */
+/** Returns the architecture for a name as Linux, Docker or Node spell it. */
 export const archNamed = (name: string): ContainerArch | undefined => ARCHS.get(name.replace(/^linux\//, ''))

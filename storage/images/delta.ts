@@ -4,7 +4,7 @@
  * megabytes, and the files of one package lie in many chunks.
  *
  * decode(encode(x)) = x with the same dictionary. A frame that is cut, changed or of another size is refused, and so is
- * another dictionary. The chunk's id catches whatever remains.
+ * another dictionary. Checking each chunk against its id catches any remaining error.
  */
 import assert from 'node:assert/strict'
 import { constants, zstdCompressSync, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
@@ -12,9 +12,10 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { BATCH_BYTES_MAX, DELTA_WINDOW_LOG_MAX, DICTIONARY_BYTES_MAX } from '../../protocols/limits.ts'
 
 /**
- * On the calling thread: 10 ms a MiB at level 3, 30 to 40 at level 9.
+ * Compresses blocks into a delta on the calling thread, which takes 10 ms per MiB at level 3, and 30 to 40 ms at level
+ * 9.
  *
- * @param dictionary Contents of chunks; empty for none.
+ * @param dictionary The contents of the chunks that serve as the dictionary. It may be empty.
  */
 export function encodeDelta(
   literals: readonly Uint8Array[],
@@ -36,7 +37,10 @@ export function encodeDelta(
   return zstdCompressSync(content, options)
 }
 
-/** @throws GodwitError FRAME_INVALID, and no other error, whatever the frame is */
+/**
+ * Decompresses a delta whose content has `bytes` bytes. @throws GodwitError FRAME_INVALID, and no other error, whatever
+ * the frame is
+ */
 export function decodeDelta(frame: Uint8Array, bytes: number, dictionary: readonly Uint8Array[]): Uint8Array {
   if (bytes > BATCH_BYTES_MAX) return refuseDelta()
   let content: Uint8Array
@@ -49,19 +53,19 @@ export function decodeDelta(frame: Uint8Array, bytes: number, dictionary: readon
 }
 
 /**
- * Options to decode a delta of `bytes`, at once or as a stream. One byte more is allowed, to detect a frame that is too
- * large.
+ * Returns the options to decode a delta of `bytes`, at once or as a stream. One byte more is allowed, to detect a frame
+ * that is too large.
  */
 export const decoding = (bytes: number, dictionary: readonly Uint8Array[]): ZstdOptions => ({
-  // zlib ignores a limit of zero.
+  // The extra byte also keeps the limit above zero, which zlib would ignore.
   maxOutputLength: bytes + 1,
   params: { [constants.ZSTD_d_windowLogMax]: DELTA_WINDOW_LOG_MAX },
   ...(dictionary.length === 0 ? {} : { dictionary: joined(dictionary) }),
 })
 
 /**
- * Starts with a zero, because zstd would read a buffer that starts with its magic number as a dictionary in its own
- * format.
+ * Concatenates chunks into a zstd dictionary. A zero byte comes first, because zstd would parse a buffer that starts
+ * with its magic number as a dictionary in its own format.
  */
 function joined(dictionary: readonly Uint8Array[]): Uint8Array {
   const all = Buffer.concat([Buffer.of(0), ...dictionary])

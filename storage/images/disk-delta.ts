@@ -21,7 +21,10 @@ const AT = { version: 4, diskBytes: 8, extents: 16 }
 export const DELTA_HEADER_BYTES = 20
 const ENTRY_BYTES = 8
 const ZEROS = 2 ** 31
-/** A longer extent is split, because its number of blocks would reach the bit of zeros. */
+/**
+ * The longest extent in one table entry. A longer extent is split, because its block count would reach the bit that
+ * marks zeros.
+ */
 const EXTENT_BYTES_MAX = 2 ** 30 * BLOCK_BYTES
 
 /** A part of the disk that a delta has. Its data is at `offset` in the delta with the number `delta`; a piece without `offset` is zeros. */
@@ -30,7 +33,10 @@ export type Piece = Extent & { readonly delta: number; readonly offset: number |
 /** `head` is the header and the table. `bytes` is the size of the whole delta. */
 export type DeltaLayout = { readonly head: Buffer; readonly pieces: Piece[]; readonly bytes: number }
 
-/** @param changed They may be in any order, and must not overlap. Each begins at a block, and ends at one or at the end of the disk. */
+/**
+ * Returns the layout of a delta. @param changed The changed extents, in any order and without overlaps. Each begins at
+ * a block boundary, and ends at a block boundary or at the end of the disk.
+ */
 export function layOutDelta(diskBytes: number, changed: readonly ChangedExtent[]): DeltaLayout {
   const extents = joined(changed.toSorted((a, b) => a.start - b.start))
   const head = Buffer.alloc(headBytesOf(extents.length))
@@ -55,7 +61,10 @@ export function deltaHeadBytes(header: Buffer): number {
   return headBytesOf(extents)
 }
 
-/** @param delta The number that its pieces get. @throws GodwitError IMAGE_INVALID */
+/**
+ * Parses and checks a delta's header and table. @param delta The delta's number, which is recorded in each piece.
+ * @throws GodwitError IMAGE_INVALID
+ */
 export function parseDelta(head: Buffer, diskBytes: number, delta: number): Omit<DeltaLayout, 'head'> {
   let bytes = deltaHeadBytes(head)
   if (head.readBigUInt64BE(AT.diskBytes) !== BigInt(diskBytes))
@@ -134,7 +143,7 @@ function partOf(piece: Piece, start: number, end: number): Piece {
   return { start, length: end - start, delta: piece.delta, offset }
 }
 
-/** Joins neighbours of one kind, and splits what is too long for an entry of the table. */
+/** Joins adjacent extents that are both data or both zeros, and splits extents that are too long for a table entry. */
 function joined(extents: readonly ChangedExtent[]): ChangedExtent[] {
   const all: ChangedExtent[] = []
   for (const extent of extents) {
@@ -148,7 +157,10 @@ function joined(extents: readonly ChangedExtent[]): ChangedExtent[] {
   return all
 }
 
-/** A binary search. `isPast` must be false for a first part of the pieces, and true for the rest. */
+/**
+ * Returns the index of the first piece for which `isPast` is true, by binary search. `isPast` must be false for a first
+ * part of the pieces, and true for the rest.
+ */
 function firstWhere(pieces: readonly Piece[], isPast: (piece: Piece) => boolean): number {
   let low = 0
   for (let high = pieces.length; low < high;) {

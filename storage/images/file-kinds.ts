@@ -1,14 +1,14 @@
 /**
- * Recognises what an operator brings as an image by its first bytes, before any tool opens it: a disk, a disk inside
- * something else, or no disk at all. A tool must not open what names other files of this host (a backing file, external
- * data, extents of a VMDK), because it would read them. Pure.
+ * Recognises a file that an operator imports as an image by its first bytes, before any tool opens it: a disk, a disk
+ * inside something else, or no disk at all. A tool must not open a file that names other files of this host (a backing
+ * file, external data, extents of a VMDK), because it would read them. This file is pure.
  */
 import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
 import type { ImageFormat } from './image-reader.ts'
 
-/** Bytes that `inspect` needs of a file, or all of a smaller one: a VMDK's description ends within them. */
+/** The number of bytes at the start of a file that `inspect` needs. A VMDK's embedded descriptor ends within them. */
 export const HEAD_BYTES = 64 * 1024
-/** Smallest unit of a disk. */
+/** The smallest unit of a disk. */
 export const SECTOR_BYTES = 512
 
 export type Packing = 'gzip' | 'xz' | 'zstd' | 'bzip2' | 'lzop'
@@ -17,7 +17,7 @@ export type FileKind =
   | { readonly kind: 'disk'; readonly format: ImageFormat }
   | { readonly kind: 'packed'; readonly by: Packing }
   | { readonly kind: 'tar' }
-  /** FILE in `why` stands for the file's name in a command. */
+  /** A file that cannot be imported. In a command that `why` suggests, FILE stands for the file's name. */
   | { readonly kind: 'refused'; readonly why: string }
 
 type Row = {
@@ -35,7 +35,7 @@ const unpackWith = (what: string, command: string) => (): FileKind =>
 const convertFrom = (format: string): string =>
   `this makes an image of it: qemu-img convert -f ${format} -O qcow2 FILE NEW.qcow2`
 
-/** Magic numbers as Latin-1. */
+/** The known file types, with their magic numbers as Latin-1 strings. */
 const ROWS: readonly Row[] = [
   { magic: 'QFI\xfb', is: qcowKind },
   { magic: 'KDMV', is: vmdkKind },
@@ -88,9 +88,13 @@ const ROWS: readonly Row[] = [
 ]
 
 /**
- * @param head The first HEAD_BYTES of the file, or all of it.
- * @param fileBytes The file's size; undefined for a stream.
- * @param wanted `raw` takes any bytes as they are.
+ * Identifies a file by its first bytes, and checks that it has the wanted format.
+ *
+ * @param wanted The format that the operator gave. `raw` accepts any bytes as they are.
+ *
+ * @param head The first HEAD_BYTES of the file, or all of a smaller file.
+ *
+ * @param fileBytes The file's size, or `undefined` for a stream.
  */
 export function inspect(wanted: ImageFormat | 'auto', head: Buffer, fileBytes?: number): FileKind {
   if (head.length === 0) return refuse('it is empty')
@@ -113,9 +117,12 @@ function recognise(head: Buffer, fileBytes: number | undefined): FileKind {
   return start.some(isControl) ? disk('raw') : textKind(start.toString('utf8'))
 }
 
-/** Every kind of disk, boot code or partition has control characters in its first sectors. */
+/**
+ * A file counts as text if this many bytes at its start have no control characters. Every kind of disk, boot code or
+ * partition has such characters in its first sectors.
+ */
 const TEXT_BYTES = 4_096
-/** UTF-16 with a byte order mark, as programs of Windows save text. */
+/** Matches UTF-16 text with a byte order mark, as Windows programs save it. */
 const WIDE_TEXT = /^\ufeff[\t-\r -\ud7ff\ue000-\u{10ffff}]*$/u
 const isControl = (byte: number): boolean => (byte < 0x20 && !(byte >= 9 && byte <= 13)) || byte === 0x7f
 
@@ -157,7 +164,7 @@ function qcowKind(head: Buffer): FileKind {
 
 function vmdkKind(head: Buffer): FileKind {
   if (head.length < SECTOR_BYTES) return refuse(CUT)
-  // Such a header is only followed by a list of other files.
+  // A VMDK header with a capacity of 0 is followed only by a list of other files.
   if (head.readBigUInt64LE(12) === 0n) return refuse(`its data is in other files; ${convertFrom('vmdk')}`)
   const bytes = head.readBigUInt64LE(12) * BigInt(SECTOR_BYTES)
   if (bytes > IMAGE_BYTES_MAX) return refuse(tooLarge(bytes))
@@ -185,18 +192,21 @@ function vdiKind(head: Buffer, fileBytes: number | undefined): FileKind {
     : disk('vdi')
 }
 
-/** The copy of a VHD's footer before a dynamic disk. */
+/** Checks a dynamic VHD, which starts with a copy of its footer. A differencing disk is refused. */
 function vhdKind(head: Buffer): FileKind {
   if (head.length < SECTOR_BYTES) return refuse(CUT)
   return head.readUInt32BE(60) === 4 ? refuse(`it depends on a parent disk; ${MERGE}`) : disk('vhd')
 }
 
-/** The header of a frame has the size of its content, unless that came from a pipe (RFC 8878, 3.1.1.1). */
+/**
+ * Refuses a zstd file whose content is too large for an image. A frame's header states the content's size, unless the
+ * content came from a pipe (RFC 8878, 3.1.1.1).
+ */
 function zstdKind(head: Buffer): FileKind {
   const flags = head[4] ?? 0
   const at = 5 + ((flags & 0x20) === 0 ? 1 : 0) + ([0, 1, 2, 4][flags & 3] ?? 0)
   const bytes = flags >> 6 === 3 && head.length >= at + 8 ? head.readBigUInt64LE(at) : 0n
-  // An archive or a VHD adds a little to its disk.
+  // The limit has some slack, because an archive or a VHD is a little larger than its disk.
   return bytes > IMAGE_BYTES_MAX + 1024 ** 3 ? refuse(tooLarge(bytes)) : { kind: 'packed', by: 'zstd' }
 }
 
@@ -205,15 +215,18 @@ export const tooLarge = (bytes: number | bigint | string): string =>
 
 export const CUT_SHORT = 'it is cut short: copy or download it again'
 
-/** An image of macOS can begin with anything, and is known by its end. @param last The last SECTOR_BYTES of a file */
+/**
+ * Returns a reason to refuse the file if it is a macOS disk image, which can begin with anything and is recognized by
+ * its trailer. @param last The last SECTOR_BYTES of the file.
+ */
 export const dmgFault = (last: Buffer): string | undefined =>
   last.length === SECTOR_BYTES && last.toString('latin1', 0, 4) === 'koly'
     ? `it is a disk image of macOS; ${convertFrom('dmg')}`
     : undefined
 
 /**
- * Size of the disk in a fixed VHD, which is a raw disk with a footer behind it (Azure's images have this form).
- * Undefined when the last bytes of the file are no such footer.
+ * Returns the size of the disk in a fixed VHD, which is a raw disk with a footer behind it (Azure's images have this
+ * form). Returns `undefined` if the last bytes of the file are no such footer.
  *
  * @param last The last SECTOR_BYTES of a file of `fileBytes`
  */
@@ -226,11 +239,14 @@ export function fixedVhdBytes(last: Buffer, fileBytes: number): number | undefin
   return last.readUInt32BE(64) === ~sum >>> 0 ? fileBytes - SECTOR_BYTES : undefined
 }
 
-/** The size of a disk with this content: a whole number of sectors. */
+/** Returns the size of a disk with this much content, rounded up to whole sectors. */
 export const diskBytesFor = (contentBytes: number): number =>
   Math.ceil(contentBytes / SECTOR_BYTES) * SECTOR_BYTES
 
-/** Puts the file's name into the commands of a refusal, quoted for a shell. Of a stream or a URL they need a copy. */
+/**
+ * Replaces FILE in a refusal's suggested commands with the file's path, quoted for a shell. For a stream or a URL the
+ * placeholder stays, because the commands need a local copy.
+ */
 export function withFile(why: string, path: string): string {
   if (!path.startsWith('/')) return why
   const quoted = /^[\w./:@%+,=-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`

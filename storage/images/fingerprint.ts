@@ -1,5 +1,5 @@
 /**
- * Fingerprints of a disk's blocks, by which the same content is found at another place of another disk.
+ * Fingerprints of a disk's blocks, by which the same content is found at another offset of another disk.
  *
  * A fingerprint is the first 48 bits of a block's SHA-256, or zero for a block of zeros. 48 bits fit a number exactly,
  * and suffice: between 100 GiB of new and 100 GiB of known blocks, two or three match by chance. Such a match does no
@@ -12,14 +12,17 @@ import { hash } from 'node:crypto'
 import { isZeros } from '../zeros.ts'
 import type { Extent } from './image-reader.ts'
 
-/** File systems align to 4 KiB, so a file at another place is shifted by a multiple of it. */
+/**
+ * The size of a block. File systems align data to 4 KiB, so the same file on another disk is shifted by a multiple of
+ * this size.
+ */
 export const BLOCK_BYTES = 4_096
 export const FINGERPRINT_BYTES = 6
 
-/** Number of blocks in `bytes` bytes; the last one may be short. */
+/** Returns the number of blocks in `bytes` bytes, counting a short last block. */
 export const blockCount = (bytes: number): number => Math.ceil(bytes / BLOCK_BYTES)
 
-/** The numbers of the blocks that these extents touch. */
+/** Returns the numbers of the blocks that these extents touch. */
 export function blocksIn(extents: readonly Extent[]): number[] {
   const blocks = new Set<number>()
   for (const { length, start } of extents)
@@ -28,22 +31,22 @@ export function blocksIn(extents: readonly Extent[]): number[] {
   return [...blocks]
 }
 
-/** Computes the fingerprint of each block. On the calling thread: 0.7 ms for each MiB that is not zeros. */
+/** Computes the fingerprint of each block on the calling thread, which takes 0.7 ms for each MiB that is not zeros. */
 export function fingerprintsOf(content: Uint8Array): Uint8Array {
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.length)
   const list = Buffer.alloc(blockCount(bytes.length) * FINGERPRINT_BYTES)
   for (let from = 0, at = 0; from < bytes.length; from += BLOCK_BYTES, at += FINGERPRINT_BYTES) {
     const block = bytes.subarray(from, from + BLOCK_BYTES)
     if (isZeros(block)) continue
-    // As a binary string, which needs no buffer for each block and is a quarter faster.
+    // The digest is requested as a binary string, which needs no buffer for each block and is a quarter faster.
     list.write(hash('sha256', block, 'binary'), at, FINGERPRINT_BYTES, 'binary')
-    // Zero means a block of zeros, so the one block in 2^48 with that fingerprint gets the next one.
+    // Zero means a block of zeros, so the one block in 2^48 that hashes to zero gets the fingerprint 1.
     if (fingerprintAt(list, at / FINGERPRINT_BYTES) === 0) list[at + FINGERPRINT_BYTES - 1] = 1
   }
   return list
 }
 
-/** The fingerprint of block `index`, a whole number below 2^48. */
+/** Returns the fingerprint of block `index`, an integer below 2^48. */
 export function fingerprintAt(list: Uint8Array, index: number): number {
   const at = index * FINGERPRINT_BYTES
   const high = ((list[at] as number) << 8) | (list[at + 1] as number)

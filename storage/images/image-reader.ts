@@ -11,13 +11,16 @@ export type ImageFormat = (typeof IMAGE_FORMATS)[number]
 export const EXPORT_FORMATS = ['raw', 'qcow2'] as const
 export type ExportFormat = (typeof EXPORT_FORMATS)[number]
 
-/** Source of an image, checked and claimed. */
+/** The source of an image, after the importer has checked and opened it. */
 export type ImageSource =
   | {
       readonly kind: 'file'
       readonly path: string
       readonly format: ImageFormat
-      /** The image is only this part of the file: a member of an archive, or what lies before a footer. */
+      /**
+       * The part of the file that is the image, such as an archive member or the bytes before a footer. It is absent if
+       * the whole file is the image.
+       */
       readonly part?: Extent
     }
   | { readonly kind: 'device'; readonly path: string }
@@ -26,23 +29,26 @@ export type ImageSource =
 /** Bytes [start, start + length) of the disk. */
 export type Extent = { readonly start: number; readonly length: number }
 /**
- * Reports parts of a disk, ascending, neither empty nor overlapping. Not a list, because a fragmented terabyte has
- * millions.
+ * A function that reports extents of a disk in ascending order, none empty or overlapping. It is not a list, because a
+ * fragmented terabyte has millions of extents.
  */
 export type Extents = (each: (extent: Extent) => void) => Promise<void>
 
-/** Parts of a disk that have changed, in any order. `isZeros`: this one is known to consist of zeros. */
+/**
+ * An extent of a disk that has changed. `isZeros` means that it is known to consist of zeros. Changed extents may be
+ * reported in any order.
+ */
 export type ChangedExtent = Extent & { readonly isZeros?: true }
 export type ChangedExtents = (each: (extent: ChangedExtent) => void) => Promise<void>
 
 /** Fills `into` with the disk's content from `position` on. */
 export type Read = (position: number, into: Uint8Array) => Promise<void>
 
-/** A raw file, which worker threads read themselves, or a function that reads. */
+/** The content of a disk: either a raw file, which worker threads read themselves, or a read function. */
 export type Content = { readonly path: string } | { readonly read: Read }
 
 type OpenImage = {
-  /** Size of the disk. */
+  /** The size of the disk. */
   readonly bytes: number
   /** The parts that may contain something other than zeros. */
   readonly extents: Extents
@@ -52,10 +58,13 @@ type OpenImage = {
 
 export type ImageReader = {
   /**
-   * Folder for copies of images that arrive as a stream, in a format that has to be read at any position. Without it
-   * such images are refused.
+   * The folder for temporary copies of streamed images whose format needs random access. Without this folder such
+   * images are refused.
    */
   readonly scratch?: string
-  /** IMAGE_INVALID when the tool refuses the image, or another process writes to it. */
+  /**
+   * Opens the disk in a source. Fails with IMAGE_INVALID if QEMU's tool refuses the image, or another process is
+   * writing to it.
+   */
   open(source: ImageSource): Promise<Outcome<OpenImage>>
 }

@@ -15,7 +15,10 @@ type ListCopy = {
   readonly onCopied?: (index: number) => void
 }
 
-/** Copies the fingerprints of the chunks that both images have at the same place. `done` gets false if the list could not be read to its end. */
+/**
+ * Copies the fingerprints of the chunks that both images have at the same offset. `done` gets false if the list could
+ * not be read to its end.
+ */
 export function copySharedChunks(
   lists: Pick<BlockLists, 'read'>,
   { draft, listed, manifest, onCopied, pause }: ListCopy,
@@ -42,7 +45,7 @@ export function copySharedChunks(
   copyFrom(0)
 }
 
-/** Returns the chunks of one part that both images have at the same place, without those that are zeros. */
+/** Returns the chunks of one part that both images have at the same offset, without those that are zeros. */
 function sharedChunks(manifest: Manifest, other: Manifest, first: number): number[] {
   const end = Math.min(first + COPIED_CHUNKS, chunkCount(manifest), chunkCount(other))
   const shared: number[] = []

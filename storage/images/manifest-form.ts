@@ -1,5 +1,6 @@
 /**
- * A manifest as a stream, version 1: the form in which peers of the first version send it and stored it.
+ * Encodes and decodes a manifest as a stream (format version 1). Peers of the first release send and store manifests in
+ * this form.
  *
  *   'GWMF', u8 version, u8 log2 chunkBytes, u16 zero, u64 bytes, then runs for all chunks:
  *   u32 chunks of zeros, u32 chunks with content, 32 bytes for each of the latter
@@ -21,7 +22,7 @@ const RUN_BYTES = 8
 export const formBytes = ({ runs, content }: Runs): number =>
   HEAD_BYTES + runs * RUN_BYTES + content * HASH_BYTES
 
-/** Yields small pieces. Throws as `Hashes.part` does. */
+/** Encodes a manifest, and yields the result in small pieces. Throws as `Hashes.part` does. */
 export function* encodeManifest(manifest: Manifest): Generator<Uint8Array> {
   const head = Buffer.alloc(HEAD_BYTES)
   head.writeUInt32BE(MAGIC)
@@ -32,7 +33,7 @@ export function* encodeManifest(manifest: Manifest): Generator<Uint8Array> {
   yield* encodeRuns(manifest.hashes, chunkCount(manifest))
 }
 
-/** Throws as `Hashes.part` does. */
+/** Yields the run-length encoding of the first `chunks` hashes. Throws as `Hashes.part` does. */
 function* encodeRuns(hashes: Parts, chunks: number): Generator<Uint8Array> {
   for (let at = 0; at < chunks;) {
     const content = endOfRun(hashes, at, chunks, true)
@@ -51,7 +52,10 @@ function* encodeRuns(hashes: Parts, chunks: number): Generator<Uint8Array> {
   }
 }
 
-/** The first chunk from `from` on with content (`zeros`), or the first without. */
+/**
+ * Returns the end of the run that starts at `from`: a run of zero chunks if `zeros` is set, otherwise a run of chunks
+ * with content.
+ */
 function endOfRun(hashes: Parts, from: number, chunks: number, zeros: boolean): number {
   let at = from
   while (at < chunks) {
@@ -71,7 +75,7 @@ export class RunsDecoder {
   readonly #take: Take
   #rest: Buffer = Buffer.alloc(0)
   #chunk = 0
-  /** Chunks with content that the current run still has. */
+  /** The number of chunks with content that remain in the current run. */
   #left = 0
 
   constructor(chunks: number, take: Take) {
@@ -121,7 +125,10 @@ export class RunsDecoder {
   }
 }
 
-/** Decodes the size, from HEAD_BYTES before the runs. @throws GodwitError IMAGE_INVALID, and no other error */
+/**
+ * Decodes the disk's size from the header, the HEAD_BYTES before the runs. @throws GodwitError IMAGE_INVALID, and no
+ * other error
+ */
 export function decodeHead(bytes: Buffer): DiskSize {
   if (bytes.length < HEAD_BYTES || bytes.readUInt32BE(0) !== MAGIC) return refuse('it is no manifest')
   if (bytes.readUInt8(4) !== VERSION) return refuse(`it has version ${bytes.readUInt8(4)}, not ${VERSION}`)
@@ -133,7 +140,10 @@ export function decodeHead(bytes: Buffer): DiskSize {
 
 // Groups -----------------------------------------------------------------------------------------------------------
 
-/** Size and pieces of the runs of one group. Throws as `Hashes.part` does. */
+/**
+ * Encodes the hashes of one group as runs, and returns the total size and the encoded pieces. Throws as `Hashes.part`
+ * does.
+ */
 export function encodeGroup(
   manifest: Manifest,
   group: number,
@@ -147,8 +157,8 @@ export function encodeGroup(
 }
 
 /**
- * The hashes of a group of `chunks` chunks. @throws GodwitError IMAGE_INVALID, and no other error, whatever the bytes
- * are
+ * Decodes the hashes of a group of `chunks` chunks. @throws GodwitError IMAGE_INVALID, and no other error, whatever the
+ * bytes are
  */
 export function decodeGroup(encoded: Uint8Array, chunks: number): Buffer {
   const hashes = Buffer.alloc(chunks * HASH_BYTES)

@@ -35,17 +35,20 @@ import { isZeroHash, RunCount, type Runs } from './runs.ts'
 export { chunkCount, HASH_BYTES }
 
 export type Hashes = {
-  /** Digests of the groups, 32 bytes each (merkle.ts). */
+  /** The top Merkle node of each group of hashes, 32 bytes each (merkle.ts). */
   readonly tops: Uint8Array
   readonly runs: Runs
   /**
-   * Hashes of the chunks of part `part`, 32 bytes each; 32 zero bytes stand for a chunk of zeros. The buffer is valid
-   * until the next call for any image.
+   * Returns the hashes of the chunks of part `part`, 32 bytes each; 32 zero bytes stand for a chunk of zeros. The
+   * buffer is valid until the next call for any image.
    *
    * @throws GodwitError DATA_CORRUPT when they changed on disk, IO or NOT_FOUND when they cannot be read
    */
   part(part: number): Buffer
-  /** The leaves of a group's parts, 32 bytes each. Valid and throws as `part`. */
+  /**
+   * Returns the Merkle leaves of a group's parts, 32 bytes each. The buffer's lifetime and the errors are the same as
+   * for `part`.
+   */
   leaves(group: number): Buffer
 }
 
@@ -54,11 +57,11 @@ export type Manifest = DiskSize & {
   readonly hashes: Hashes
 }
 
-/** Size of chunk `index`; only the last one may be smaller than `chunkBytes`. */
+/** Returns the size of chunk `index`. Only the last chunk may be smaller than `chunkBytes`. */
 export const chunkLength = ({ bytes, chunkBytes }: DiskSize, index: number): number =>
   Math.min(chunkBytes, bytes - index * chunkBytes)
 
-/** The id of chunk `index`, or undefined for a chunk of zeros. Throws as `Hashes.part` does. */
+/** Returns the id of chunk `index`, or undefined for a chunk of zeros. Throws as `Hashes.part` does. */
 export function chunkAt({ hashes }: Manifest, index: number): ChunkId | undefined {
   const part = hashes.part(Math.floor(index / PART_CHUNKS))
   const at = (index % PART_CHUNKS) * HASH_BYTES
@@ -66,8 +69,9 @@ export function chunkAt({ hashes }: Manifest, index: number): ChunkId | undefine
 }
 
 /**
- * Index of the first chunk with content from `index` on; the number of chunks when there is none. Groups of zeros are
- * known without reading them, so it takes a few milliseconds at most in the largest image. Throws as `Hashes.part` does.
+ * Returns the index of the first chunk with content from `index` on, or the number of chunks when there is none. Groups
+ * of zeros are known without reading them, so it takes a few milliseconds at most in the largest image. Throws as
+ * `Hashes.part` does.
  */
 export function nextContent(manifest: Manifest, index: number): number {
   const count = chunkCount(manifest)
@@ -88,7 +92,10 @@ export function nextContent(manifest: Manifest, index: number): number {
   return count
 }
 
-/** As `nextContent`, but `index` itself where that throws: `readableChunkAt` has no chunk there. */
+/**
+ * Works like `nextContent`, but returns `index` itself if the manifest cannot be read. `readableChunkAt` then finds no
+ * chunk at that index.
+ */
 export function nextReadable(manifest: Manifest, index: number): number {
   try {
     return nextContent(manifest, index)
@@ -98,20 +105,23 @@ export function nextReadable(manifest: Manifest, index: number): number {
 }
 
 /**
- * Where a scan that began at `index` pauses, so that other work gets a turn: it reads 2 MiB of hashes until there, which
- * takes a few milliseconds.
+ * Returns the index at which a scan that began at `index` should yield to the event loop. Until there it reads at most
+ * 2 MiB of hashes, which takes a few milliseconds.
  */
 export const pauseAfter = (index: number): number => (Math.floor(index / GROUP_CHUNKS) + 1) * GROUP_CHUNKS
 
 let zeroTop: Uint8Array | undefined
 
-/** Whether the group is whole, and has only chunks of zeros. */
+/** Returns whether the group has the full number of chunks, and all of them are zeros. */
 export function isZeroGroup(tops: Uint8Array, group: number): boolean {
   zeroTop ??= nodeOver(leavesOf(Buffer.alloc(GROUP_BYTES)))
   return Buffer.compare(zeroTop, tops.subarray(group * HASH_BYTES, (group + 1) * HASH_BYTES)) === 0
 }
 
-/** As `chunkAt`, but undefined where that throws: this peer cannot serve a chunk whose name it cannot read. */
+/**
+ * Works like `chunkAt`, but returns `undefined` if the manifest cannot be read. This peer cannot serve a chunk whose id
+ * it cannot read.
+ */
 export function readableChunkAt(manifest: Manifest, index: number): ChunkId | undefined {
   try {
     return chunkAt(manifest, index)
@@ -120,7 +130,7 @@ export function readableChunkAt(manifest: Manifest, index: number): ChunkId | un
   }
 }
 
-/** Total size of the chunks with content. Throws as `Hashes.part` does. */
+/** Returns the total size of the chunks with content. Throws as `Hashes.part` does. */
 export function dataBytesOf(manifest: Manifest): number {
   const last = chunkCount(manifest) - 1
   const short = manifest.chunkBytes - chunkLength(manifest, last)
@@ -128,7 +138,7 @@ export function dataBytesOf(manifest: Manifest): number {
   return content * manifest.chunkBytes - (chunkAt(manifest, last) === undefined ? 0 : short)
 }
 
-/** The hashes of an image, a part at a time. Groups of zeros are not read. Throws as `Hashes.part` does. */
+/** Yields the hashes of an image, a part at a time. Groups of zeros are not read. Throws as `Hashes.part` does. */
 export function* partsOf(manifest: Manifest): Generator<Buffer> {
   const { hashes } = manifest
   for (let part = 0; part < partCount(manifest); part++)
@@ -137,17 +147,21 @@ export function* partsOf(manifest: Manifest): Generator<Buffer> {
       : hashes.part(part)
 }
 
-/** Groups and parts that a scan of several manifests has finished, by the first half of their digests. */
+/** The groups and parts that a scan of several manifests has finished, each identified by the first half of its digest. */
 export type Seen = Set<string>
 
-/** The parts that are not in `seen`. Each is added when the caller asks for the next. Throws as `Hashes.part` does. */
+/**
+ * Yields the manifest's parts that are not in `seen`. A part is added to `seen` when the caller asks for the next part.
+ * Throws as `Hashes.part` does.
+ */
 export function* unseenPartsOf({ hashes }: Manifest, seen: Seen): Generator<Buffer> {
   const keysOf = (digests: Buffer): string[] =>
     Array.from({ length: digests.length / HASH_BYTES }, (_, at) =>
       digests.toString('latin1', at * HASH_BYTES, (at + 0.5) * HASH_BYTES),
     )
   for (const [group, top] of keysOf(Buffer.from(hashes.tops)).entries()) {
-    // The top of a group with one part is its leaf, so the top is added last.
+    // A group's top node is added to `seen` only after its parts, because in a group with one part it equals that
+    // part's leaf.
     if (seen.has(top)) continue
     for (const [at, leaf] of keysOf(hashes.leaves(group)).entries()) {
       if (seen.has(leaf)) continue
@@ -158,7 +172,7 @@ export function* unseenPartsOf({ hashes }: Manifest, seen: Seen): Generator<Buff
   }
 }
 
-/** A copy of the hashes of one group. Throws as `Hashes.part` does. */
+/** Returns a copy of the hashes of one group. Throws as `Hashes.part` does. */
 export function groupOf(manifest: Manifest, group: number): Buffer {
   const first = (group * GROUP_CHUNKS) / PART_CHUNKS
   const end = Math.min(partCount(manifest), first + GROUP_CHUNKS / PART_CHUNKS)
@@ -182,7 +196,7 @@ export function buildManifest(bytes: number, chunkBytes: number, hashes: Uint8Ar
   return { image: imageOf(size, held.tops), ...size, hashes: held }
 }
 
-/** Why a manifest does not match its name; undefined when it does. Throws as `Hashes.part` does. */
+/** Returns why a manifest does not match its image id, or `undefined` if it matches. Throws as `Hashes.part` does. */
 export function verifyManifest({ image, bytes, chunkBytes, hashes }: Manifest): string | undefined {
   const size = { bytes, chunkBytes }
   const fault = sizeFault(size)
@@ -196,7 +210,7 @@ export function verifyManifest({ image, bytes, chunkBytes, hashes }: Manifest): 
   return imageOf(size, Buffer.concat(tops)) === image ? undefined : 'its Merkle root is another'
 }
 
-/** Why an image cannot have this size; undefined when it can. */
+/** Returns why an image cannot have this size, or `undefined` if the size is valid. */
 export function sizeFault({ bytes, chunkBytes }: DiskSize): string | undefined {
   if (!Number.isSafeInteger(bytes) || bytes < 1 || bytes > IMAGE_BYTES_MAX)
     return `its size is not in 1..${IMAGE_BYTES_MAX} bytes`
@@ -214,7 +228,7 @@ export function sizeFault({ bytes, chunkBytes }: DiskSize): string | undefined {
 export const invalidImage = (path: string, why: string): GodwitError =>
   new GodwitError({ code: 'IMAGE_INVALID', path, why })
 
-/** Hashes of a small image, in memory. */
+/** The hashes of a small image, held in memory. */
 class MemoryHashes implements Hashes {
   readonly bytes: Buffer
   readonly tops: Uint8Array

@@ -1,6 +1,6 @@
 /**
- * Reads the chunk names in all manifests: to mark them before a collection (chunk-store.ts), and to find the images of
- * lost chunks. A part that several manifests have is read once.
+ * Reads the chunk names in all manifests: to mark them before garbage collection (chunk-store.ts), and to find the
+ * images of lost chunks. A part that several manifests have is read once.
  */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
@@ -26,7 +26,8 @@ export function markChunks(
   const mark = (image: ImageId, next: Done<void>): void => {
     const walked: Done<void> = (outcome) => {
       if (outcome.ok || outcome.failure.code !== 'DATA_CORRUPT') return next(outcome)
-      // The other manifests that share the damaged page must be found too, so that all are fetched again.
+      // The scan continues after damage, to find the other manifests that share the damaged page, so that all are
+      // fetched again.
       damage ??= outcome
       next(ok(undefined))
     }
@@ -35,7 +36,7 @@ export function markChunks(
   eachImage(manifests, mark, (outcome) => done(outcome.ok ? (damage ?? ok(marked)) : outcome), without)
 }
 
-/** Images that contain one of these chunks. Skips manifests that are damaged, and the images in `without`. */
+/** Returns the images that contain one of these chunks. Skips manifests that are damaged, and the images in `without`. */
 export function imagesWith(
   chunks: ChunkNames,
   manifests: ManifestStore,
@@ -43,7 +44,7 @@ export function imagesWith(
   without?: ReadonlySet<ImageId>,
 ): void {
   const found: Pick<Manifest, 'image' | 'bytes'>[] = []
-  /** Only parts without such a chunk: the walk ends at the first other one. */
+  /** This set gets only parts that have none of the chunks, because a walk ends at the first part that has one. */
   const seen: Seen = new Set()
   const take = (hashes: Uint8Array): void => {
     if (chunks.hasAny(hashes)) throw new GodwitError({ code: 'CANCELLED', what: 'the search in an image' })
@@ -63,7 +64,10 @@ export function imagesWith(
   eachImage(manifests, check, (outcome) => done(outcome.ok ? ok(found) : outcome), without)
 }
 
-/** Also images that are stored meanwhile: one may have taken over the chunks of an image that is deleted before its turn. */
+/**
+ * Calls `use` for each image, including images that are stored meanwhile. A new image may have taken over the chunks of
+ * an image that is deleted before it is visited.
+ */
 function eachImage(
   manifests: ManifestStore,
   use: (image: ImageId, next: Done<void>) => void,
@@ -71,7 +75,7 @@ function eachImage(
   without: ReadonlySet<ImageId> = new Set(),
 ): void {
   const visited = new Set(without)
-  // An image may have been removed since it was listed, and may be stored again.
+  // An image that was removed since it was listed does not count as visited, because it may be stored again.
   const visit = (image: ImageId, next: Done<void>): void =>
     use(image, (outcome) => {
       const isRemoved = !outcome.ok && outcome.failure.code === 'NOT_FOUND'

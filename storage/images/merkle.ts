@@ -18,46 +18,49 @@ import { MANIFEST_GROUP_CHUNKS } from '../../protocols/limits.ts'
 
 export const HASH_BYTES = 32
 /**
- * Chunk hashes under one leaf: 8 KiB, the smallest part that can be verified alone. One leaf for each chunk would take
- * a hundred times as much hashing (seconds of the main thread for a terabyte instead of 0.3 s), to verify parts that
- * are never sent alone.
+ * The number of chunk hashes under one leaf. They take 8 KiB, the smallest part that can be verified alone. One leaf
+ * for each chunk would take a hundred times as much hashing (seconds of the main thread for a terabyte instead of 0.3
+ * s), to verify parts that are never sent alone.
  */
 export const PART_CHUNKS = 256
 export const PART_BYTES = PART_CHUNKS * HASH_BYTES
-/** Shared, and only to be read. */
+/** A part with only zero hashes. The buffer is shared, and must not be modified. */
 export const ZERO_PART = Buffer.alloc(PART_BYTES)
 export const GROUP_PARTS = 256
-/** Chunks of one group: 2 MiB of hashes, 16 GiB of an image. The tops of a terabyte take 2 KiB. */
+/**
+ * The number of chunks in one group, which has 2 MiB of hashes and covers 16 GiB of an image. The groups' top nodes
+ * take 2 KiB for a terabyte.
+ */
 export const GROUP_CHUNKS = MANIFEST_GROUP_CHUNKS
 assert(GROUP_CHUNKS === GROUP_PARTS * PART_CHUNKS)
 
-/** Determines the shape of a tree. */
+/** The sizes of a disk and its chunks, which determine the shape of its Merkle tree. */
 export type DiskSize = {
-  /** Size of the disk in bytes; the last chunk may be short. */
+  /** The size of the disk in bytes. Its last chunk may be short. */
   readonly bytes: number
-  /** A power of two in CHUNK_BYTES_MIN..CHUNK_BYTES_MAX. */
+  /** The size of a chunk: a power of two in CHUNK_BYTES_MIN..CHUNK_BYTES_MAX. */
   readonly chunkBytes: number
 }
 
-/** With the tops of an image any group of its hashes can be verified. */
+/** The upper part of an image's Merkle tree, with which any group of its hashes can be verified. */
 export type Tree = DiskSize & {
   readonly image: ImageId
-  /** Digests of all groups, 32 bytes each. */
+  /** The top node of each group, 32 bytes each. */
   readonly tops: Uint8Array
 }
 
 export const chunkCount = ({ bytes, chunkBytes }: DiskSize): number => Math.ceil(bytes / chunkBytes)
 export const partCount = (size: DiskSize): number => Math.ceil(chunkCount(size) / PART_CHUNKS)
 export const groupCount = (size: DiskSize): number => Math.ceil(chunkCount(size) / GROUP_CHUNKS)
-/** Number of chunks in group `group`. */
+/** Returns the number of chunks in group `group`. */
 export const groupChunks = (size: DiskSize, group: number): number =>
   Math.min(GROUP_CHUNKS, chunkCount(size) - group * GROUP_CHUNKS)
 
-/** Number of chunks in part `part`. */
+/** Returns the number of chunks in part `part`. */
 export const partChunks = (size: DiskSize, part: number): number =>
   Math.min(PART_CHUNKS, chunkCount(size) - part * PART_CHUNKS)
 
-/** The leaves of a group that has only zeros, without hashing 2 MiB. */
+/** Returns the leaves of a group that has only zeros, without hashing 2 MiB. */
 export function zeroLeaves(size: DiskSize, group: number): Buffer {
   const parts = Math.ceil(groupChunks(size, group) / PART_CHUNKS)
   const leaves = Buffer.alloc(parts * HASH_BYTES, leafOf(ZERO_PART))
@@ -78,10 +81,10 @@ export function leafOf(part: Uint8Array): Uint8Array {
   return hash('sha256', LEAF.subarray(0, 1 + part.length), 'buffer')
 }
 
-/** Reused buffer for a leaf's input: a terabyte has 16,384 leaves of 8 KiB each, outside of the heap. */
+/** The reused buffer for a leaf's input. Otherwise a terabyte would allocate 16,384 buffers of 8 KiB outside the heap. */
 const LEAF = Buffer.alloc(1 + PART_BYTES)
 
-/** The leaves over a group's hashes, concatenated. */
+/** Returns the concatenated leaves over a group's hashes. */
 export function leavesOf(hashes: Uint8Array): Buffer {
   const leaves: Uint8Array[] = []
   for (let at = 0; at < hashes.length; at += PART_BYTES)
@@ -89,7 +92,10 @@ export function leavesOf(hashes: Uint8Array): Buffer {
   return Buffer.concat(leaves)
 }
 
-/** The node over concatenated digests of 32 bytes: the leaves of a group, or the tops of an image. */
+/**
+ * Returns the Merkle root of concatenated 32-byte digests: the leaves of a group, or the top nodes of an image's
+ * groups.
+ */
 export function nodeOver(digests: Uint8Array): Uint8Array {
   let level: Uint8Array[] = []
   for (let at = 0; at < digests.length; at += HASH_BYTES) level.push(digests.subarray(at, at + HASH_BYTES))
@@ -113,11 +119,11 @@ export function imageOf({ bytes, chunkBytes }: DiskSize, tops: Uint8Array): Imag
   return Buffer.from(digest(2, head, nodeOver(tops))).toString('hex')
 }
 
-/** Whether a tree matches its image's name. The caller has checked its size. */
+/** Returns whether a tree matches its image id. The caller must have checked the tree's size. */
 export const isTree = (tree: Tree): boolean =>
   tree.tops.length === groupCount(tree) * HASH_BYTES && imageOf(tree, tree.tops) === tree.image
 
-/** Whether these hashes belong to the group. */
+/** Returns whether these hashes match the group's top node in the tree. */
 export function isGroup({ tops }: Tree, group: number, hashes: Uint8Array): boolean {
   const top = tops.subarray(group * HASH_BYTES, (group + 1) * HASH_BYTES)
   return Buffer.compare(top, nodeOver(leavesOf(hashes))) === 0

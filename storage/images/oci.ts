@@ -1,4 +1,7 @@
-/** The documents of an OCI image, and of Docker's form of it: index, manifest and configuration. Pure. All throw IMAGE_INVALID. */
+/**
+ * Parses the documents of an OCI or Docker image: index, manifest and configuration. This file is pure, and its
+ * functions throw IMAGE_INVALID for bad input.
+ */
 import { GodwitError } from '../../protocols/errors.ts'
 import { CONTAINER_BYTES_MAX, CONTAINER_LAYERS_MAX } from '../../protocols/limits.ts'
 import {
@@ -15,11 +18,11 @@ import { printable, TOO_LARGE } from './container-archives.ts'
 import { type ContainerArch, type ContainerSettings, DIGEST, SETTINGS_BYTES } from './container-settings.ts'
 import { archNamed } from './container-source.ts'
 
-/** As in registries. */
+/** The size limit of a JSON document, which is the same as in registries. */
 export const DOCUMENT_BYTES_MAX = 4 * 1024 ** 2
 const ITEMS_MAX = 4_096
 
-/** The importer fills in the source. */
+/** Returns an IMAGE_INVALID error with an empty path, which the importer later replaces with the source's name. */
 export const refusal = (why: string): GodwitError => new GodwitError({ code: 'IMAGE_INVALID', path: '', why })
 
 const word = optional(text(SETTINGS_BYTES, 0))
@@ -43,7 +46,7 @@ const documentShape = record({
 })
 export type OciManifest = { readonly config: Descriptor; readonly layers: readonly Descriptor[] }
 
-/** An index, as its entries, or a manifest. */
+/** Parses an index or a manifest. For an index it returns the list of entries. */
 export function parseDocument(json: Buffer): Descriptor[] | OciManifest {
   const { config, layers = [], manifests } = parse(documentShape, json, 'manifest')
   if (manifests !== undefined) return manifests
@@ -60,7 +63,7 @@ export function parseDocument(json: Buffer): Descriptor[] | OciManifest {
 export const blobBytes = ({ config, layers }: OciManifest): number =>
   layers.reduce((sum, { size }) => sum + size, config.size)
 
-/** The entries of an archive's index that belong to one image. */
+/** Returns the entries of an archive's index that match `tag`. Throws unless they belong to exactly one image. */
 export function entriesTagged(entries: readonly Descriptor[], tag: string | undefined): Descriptor[] {
   const tagsOf = ({ annotations = {} }: Descriptor): string[] => Object.values(annotations)
   const found = entries.filter((entry) => tag === undefined || tagsOf(entry).some((each) => isTag(each, tag)))
@@ -70,7 +73,7 @@ export function entriesTagged(entries: readonly Descriptor[], tag: string | unde
   throw unchosen('oci-archive', entries.flatMap(tagsOf), tag)
 }
 
-/** The number of an image in the manifest.json of `docker save`. */
+/** Returns the position of the image with this tag in the manifest.json of `docker save`. */
 export function savedImageTagged(json: Buffer, tag: string | undefined): number {
   const images = parse(list(record({ RepoTags: words }), ITEMS_MAX), json, 'manifest').map(
     ({ RepoTags = [] }) => RepoTags,
@@ -92,7 +95,10 @@ const unchosen = (form: string, tags: readonly string[], tag: string | undefined
 
 const listed = (names: readonly string[]): string => printable([...new Set(names)].join(', '), 300) || 'none'
 
-/** The entry for `wanted`. Without it that for `own`, or else for the other architecture. */
+/**
+ * Returns the index entry for the architecture `wanted`. If none is wanted, it prefers this host's architecture `own`,
+ * and then any other supported architecture.
+ */
 export function entryFor(
   entries: readonly Descriptor[],
   wanted: ContainerArch | undefined,
@@ -100,7 +106,7 @@ export function entryFor(
 ): Descriptor {
   const archOf = ({ platform }: Descriptor) =>
     platform?.os === 'linux' ? archNamed(platform.architecture ?? '') : undefined
-  // The lowest variant runs on every CPU.
+  // The lowest variant of an architecture is preferred, because it runs on every CPU.
   const sorted = entries.toSorted((a, b) =>
     (a.platform?.variant ?? '').localeCompare(b.platform?.variant ?? ''),
   )
@@ -136,7 +142,7 @@ const configShape = record({
 /** The settings that do not come from an image's files. */
 export type RunSettings = Omit<ContainerSettings, 'godwitContainer' | 'groups' | 'users'>
 
-/** `layers`: their digests when they are not compressed. */
+/** Parses an image's configuration. `layers` in the result has the digests of the uncompressed layers. */
 export function parseConfig(json: Buffer): { readonly run: RunSettings; readonly layers: readonly string[] } {
   const { architecture = '', config = {}, os, rootfs } = parse(configShape, json, 'configuration')
   if (rootfs === undefined) throw refusal('it is another kind of artifact, and not the image of a container')
@@ -164,7 +170,7 @@ export function checkArch(found: ContainerArch, wanted: ContainerArch = found): 
 
 function parse<T>(shape: Shape<T>, json: Buffer, what: string): T {
   try {
-    // Go writes null for an empty list.
+    // `null` is read as absent, because Go writes `null` for an empty list.
     return shape(
       JSON.parse(json.toString(), (_, value: unknown) => value ?? undefined),
       what,

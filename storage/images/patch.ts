@@ -17,8 +17,9 @@ const BLOCK_BYTES = 4_096
 const bitsBytes = ({ length }: Buffer): number => Math.ceil(length / BLOCK_BYTES / 8)
 
 /**
- * The patch from the end of `base` to `frame`; undefined if too many blocks differ, or the lengths.
- * Frames are not hashed, which would take half as long again: the caller has them from a store that checks what it reads.
+ * Returns the patch from the chunk `base` to the chunk in `frame`, or `undefined` if their lengths or too many blocks
+ * differ. Frames are not hashed, which would take half as long again. The caller has them from a store that checks what
+ * it reads.
  */
 export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | undefined {
   const after = applied([frame])
@@ -29,10 +30,16 @@ export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | u
   }
 }
 
-/** `id`: given if the chain has no checksums. Nothing is patched on content that does not match it. */
+/**
+ * The base of a new patch. `id` is given if the chain has no checksums. No patch is then made unless the content
+ * matches `id`.
+ */
 export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefined }
 
-/** The same to content. */
+/**
+ * Returns the patch from a base to the uncompressed `content`, or `undefined` if their lengths or too many blocks
+ * differ.
+ */
 export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Array | undefined {
   const [before, after] = [applied(chain), Buffer.from(content.buffer, content.byteOffset, content.length)]
   try {
@@ -45,14 +52,17 @@ export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Arr
   }
 }
 
-/** One patch that does what these do one after the other; undefined if more than half of the blocks change. */
+/**
+ * Returns one patch with the same effect as applying `patches` in order, or `undefined` if more than half of the blocks
+ * change.
+ */
 export function joinedPatches(patches: readonly Uint8Array[], chunkBytes: number): Uint8Array | undefined {
   const [content, changed] = [Buffer.alloc(chunkBytes), new Set<number>()]
   if (!patches.every((frame) => applyPatch(frame, content, (at) => changed.add(at)))) return undefined
   return patchOf(content, (at) => changed.has(at), chunkBytes / 2)
 }
 
-/** The patch that gives a chunk these runs of `content` (`differingRuns`). */
+/** Returns a patch that overwrites the extents `runs` (from `differingRuns`) of a chunk with those of `content`. */
 export function patchOfRuns(content: Buffer, runs: readonly Extent[]): Uint8Array {
   const has = (at: number): boolean => runs.some(({ length, start }) => at >= start && at < start + length)
   return patchOf(content, has, Infinity) as Uint8Array
@@ -78,7 +88,10 @@ function patchOf(
   return frame
 }
 
-/** The runs of blocks in which two contents of one length differ. `isZeros`: in `after`. */
+/**
+ * Returns the runs of blocks in which two buffers of equal length differ. `isZeros` marks a run that is all zeros in
+ * `after`.
+ */
 export function differingRuns(before: Buffer, after: Buffer): ChangedExtent[] {
   const runs: ChangedExtent[] = []
   for (let start = 0; start < after.length; start += BLOCK_BYTES) {
@@ -93,7 +106,7 @@ export function differingRuns(before: Buffer, after: Buffer): ChangedExtent[] {
   return runs
 }
 
-/** The content at the end of a chain; undefined unless it matches `id`. */
+/** Applies a chain's patches, and returns the resulting content. Returns `undefined` unless the content matches `id`. */
 export function rebuilt(id: ChunkId, chain: Chain): Uint8Array | undefined {
   const content = applied(chain)
   return content && chunkIdOf(content) === id ? content : undefined
@@ -104,7 +117,7 @@ function applied([whole, ...patches]: Chain): Buffer | undefined {
   return content && patches.every((frame) => applyPatch(frame, content)) ? content : undefined
 }
 
-/** @returns Whether it is a patch. */
+/** Applies a patch to `content` in place. Returns false if the frame cannot be decompressed. */
 export function applyPatch(frame: Uint8Array, content: Buffer, onBlock?: (at: number) => void): boolean {
   const patch = unpacked(frame, 4 * BLOCK_BYTES)
   if (patch === undefined) return false

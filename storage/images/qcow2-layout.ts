@@ -1,5 +1,5 @@
 /**
- * A qcow2 file (version 3) whose clusters are the chunks of an image with content, in order:
+ * Lays out a qcow2 file (version 3) whose clusters are the non-zero chunks of an image, in order:
  *
  *   header │ refcount table │ refcount blocks │ L1 table │ L2 tables │ chunks
  *
@@ -13,11 +13,11 @@ import { chunkCount, type Manifest, nextContent } from './manifest.ts'
 const HEADER_BYTES = 104
 const REFCOUNT_BYTES = 2
 const ENTRY_BYTES = 8
-/** The cluster is used only once, so it may be written in place. */
+/** The qcow2 flag for a cluster with a refcount of 1, which may be written in place. */
 const COPIED = 1n << 63n
 const [CLUSTER_BITS_MIN, CLUSTER_BITS_MAX] = [9, 21]
 
-/** Everything before the chunks, a cluster or a table at a time. Throws as `Hashes.part` does. */
+/** Yields all metadata that precedes the chunks, a cluster or a table at a time. Throws as `Hashes.part` does. */
 export async function* qcow2Tables(manifest: Manifest): AsyncGenerator<Uint8Array> {
   const { bytes, chunkBytes: clusterBytes } = manifest
   const clusterBits = Math.log2(clusterBytes)
@@ -29,7 +29,7 @@ export async function* qcow2Tables(manifest: Manifest): AsyncGenerator<Uint8Arra
   const l1 = Buffer.alloc(Math.ceil(chunkCount(manifest) / tableChunks) * ENTRY_BYTES)
   const tables = await tablesOf(manifest, tableChunks)
   const withoutRefcounts = 1 + clustersFor(l1.length) + tables.length + manifest.hashes.runs.content
-  // The refcounts count their own clusters, too.
+  // The refcount structures also count their own clusters, so their size is found by iteration.
   let [blocks, refcountClusters] = [0, 0]
   for (let clusters = 0; clusters < withoutRefcounts + blocks + refcountClusters;) {
     clusters = withoutRefcounts + blocks + refcountClusters
@@ -85,7 +85,7 @@ export async function* qcow2Tables(manifest: Manifest): AsyncGenerator<Uint8Arra
   }
 }
 
-/** Numbers of the L2 tables with content. */
+/** Returns the numbers of the L2 tables that cover at least one non-zero chunk. */
 async function tablesOf(manifest: Manifest, tableChunks: number): Promise<number[]> {
   const tables: number[] = []
   for (let index = nextContent(manifest, 0); index < chunkCount(manifest);) {

@@ -1,19 +1,22 @@
 /**
- * Reads and makes frames of incompressible content without zstd: such bytes stand in raw blocks (RFC 8878, 3.1.1), so they need
- * no decoder, no second buffer and no thread.
+ * Reads and makes frames of incompressible content without zstd: such bytes are stored in raw blocks (RFC 8878, 3.1.1),
+ * so they need no decoder, no second buffer and no thread.
  */
 const MAGIC = 0x28b52ffd
 const BLOCK_BYTES_MAX = 128 * 1024
-/** Fields of a frame's first byte: form of the content size, single segment, reserved bit, checksum, dictionary. */
+/**
+ * The fields of zstd's frame header descriptor: the form of the content size, the single-segment flag, and a mask for
+ * the reserved bit, checksum and dictionary, which this file does not handle.
+ */
 const SIZE_FORM_SHIFT = 6
 const SINGLE_SEGMENT = 0x20
 const NOT_OURS = 0x0f
-/** 128 MiB: zstd's own limit unless it is raised. */
+/** The limit on a frame's window, 128 MiB, which is zstd's own default limit. */
 const WINDOW_LOG_MAX = 27
 
 /**
- * The content as views into `frame`, if all blocks are raw and add up to `chunkBytes`. Undefined for any other frame,
- * which zstd must judge. Never accepts a frame that zstd would refuse.
+ * Returns the content as views into `frame`, if all its blocks are raw and add up to `chunkBytes`. Returns `undefined`
+ * for any other frame, which zstd must then decode. It never accepts a frame that zstd would refuse.
  */
 export function rawBlocks(frame: Uint8Array, chunkBytes: number): Uint8Array[] | undefined {
   const bytes = Buffer.from(frame.buffer, frame.byteOffset, frame.length)
@@ -35,7 +38,7 @@ export function rawBlocks(frame: Uint8Array, chunkBytes: number): Uint8Array[] |
   return undefined
 }
 
-/** A frame of content that is not compressed, in a buffer of its own. */
+/** Wraps content in a zstd frame without compressing it. The frame has a buffer of its own. */
 export function rawFrame(content: Uint8Array): Uint8Array {
   const frame = Buffer.allocUnsafeSlow(9 + content.length + 3 * Math.ceil(content.length / BLOCK_BYTES_MAX))
   let at = frame.writeUInt32BE(MAGIC)
@@ -70,7 +73,7 @@ function headOf(bytes: Buffer): Head | undefined {
   return { length, windowBytes: 2 ** log * (1 + (window & 7) / 8), contentBytes }
 }
 
-/** Size of the content size field, and the number that is added to its value. */
+/** Returns the length of the content size field, and the offset that is added to its value. */
 function sizeForm(form: number, isSingle: boolean): readonly [bytes: number, add: number] {
   if (form === 0) return [isSingle ? 1 : 0, 0]
   if (form === 1) return [2, 256]

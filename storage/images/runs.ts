@@ -2,16 +2,16 @@
 import { isZeros } from '../zeros.ts'
 import { HASH_BYTES } from './merkle.ts'
 
-/** A run consists of chunks of zeros and the chunks with content after them. */
+/** The run counts of a manifest. A *run* consists of chunks of zeros and the chunks with content that follow them. */
 export type Runs = {
   readonly runs: number
-  /** Chunks with content. */
+  /** The number of chunks that are not all zeros. */
   readonly content: number
 }
 
-/** Whether the hash at `at` stands for a chunk of zeros. */
+/** Returns whether the hash at offset `at` stands for a chunk of zeros. */
 export function isZeroHash(hashes: Buffer, at: number): boolean {
-  // This decides all but one chunk in 2^32.
+  // Checking the first four bytes rules out all but one non-zero hash in 2^32.
   if (hashes.readUInt32LE(at) !== 0) return false
   return isZeros(hashes, at, at + HASH_BYTES)
 }

@@ -1,8 +1,8 @@
 /**
  * A sketch of an image: a sample of its fingerprints, chosen in the same way for every image, so that two sketches show
  * how much of one image the other contains. It keeps all fingerprints below 2^(48 - shift) (FracMinHash; Irber et al.,
- * sourmash gather, 2022). Unlike the k smallest (MinHash) that measures containment, so a small image inside a large
- * one is found. One block in 256 takes 6 KiB for each GiB of content; larger images use a higher `shift`.
+ * sourmash gather, 2022). Unlike keeping the k smallest (MinHash), this measures containment, so a small image inside a
+ * large one is found. One block in 256 takes 6 KiB for each GiB of content; larger images use a higher `shift`.
  *
  *   u8 shift, 6 bytes for each fingerprint, ascending
  */
@@ -14,14 +14,17 @@ import { FINGERPRINT_BYTES, fingerprintAt, setFingerprint } from './fingerprint.
 export type Sketch = {
   /** The sample contains one block in 2^shift. */
   readonly shift: number
-  /** Ascending, distinct, all below 2^(48 - shift). */
+  /** The sampled fingerprints, which are distinct, in ascending order, and all below 2^(48 - shift). */
   readonly fingerprints: Float64Array
 }
 
-/** 1,024 samples for a GiB: a base with a hundredth of it shares ten. */
+/** The densest sampling, with 1,024 samples per GiB. A base that has a hundredth of that GiB shares about ten samples. */
 const SHIFT_MIN = 8
 const SHIFT_MAX = 40
-/** A base with less than a hundredth of the missing content is not worth reading its list. */
+/**
+ * The least share of the target's content that a base must add. With less, reading the base's block list is not
+ * worthwhile.
+ */
 const SHARE_MIN = 0.01
 
 /** Makes a sketch from a list of fingerprints, read in parts or at once. Skips blocks of zeros. */
@@ -54,8 +57,8 @@ export function sketchOf(...lists: readonly Uint8Array[]): Sketch {
 }
 
 /**
- * Chooses the bases that together contain most of `target`, greedily: each for what the previous ones lack. At most
- * BASES_MAX, the best first.
+ * Greedily chooses the bases that together contain most of `target`: each base adds the most content that the previous
+ * bases lack. Returns at most BASES_MAX bases, the best first.
  */
 export function chooseBases(
   target: Sketch,
@@ -80,7 +83,7 @@ export function chooseBases(
   return bases
 }
 
-/** Number of fingerprints of `left` in `sketch`. */
+/** Returns how many fingerprints of `left` are in `sketch`. */
 function countShared(left: ReadonlySet<number>, sketch: Sketch): number {
   let count = 0
   for (const fingerprint of sketch.fingerprints) if (left.has(fingerprint)) count++
@@ -95,7 +98,7 @@ export function encodeSketch({ shift, fingerprints }: Sketch): Uint8Array {
   return encoded
 }
 
-/** @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are. */
+/** Decodes and validates a sketch. @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are. */
 export function decodeSketch(encoded: Uint8Array): Sketch {
   const [shift = 0] = encoded
   const list = encoded.subarray(1)

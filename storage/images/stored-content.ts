@@ -4,7 +4,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
 import type { StoredChunk } from './block-work.ts'
 
-/** The content of a frame, on the calling thread and without a hash; undefined when the frame is damaged. */
+/** Decompresses a frame on the calling thread, without checking its hash. Returns `undefined` if the frame is damaged. */
 export function unpackChunk(frame: Uint8Array): Uint8Array | undefined {
   try {
     return zstdDecompressSync(frame, { maxOutputLength: CHUNK_BYTES_MAX, chunkSize: CHUNK_BYTES + 64 })

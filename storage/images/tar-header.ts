@@ -1,9 +1,9 @@
 /**
- * Headers of tar archives: POSIX, GNU, and the three forms in which GNU tar stores sparse files (image builders of the
- * large clouds pack a sparse disk). Pure.
+ * Parses the headers of tar archives: POSIX, GNU, and the three forms in which GNU tar stores sparse files (image
+ * builders of the large clouds pack a sparse disk). This file is pure.
  *
- * No library does this: `tar` skips a sparse member of GNU's format, and neither it nor `tar-stream`, `modern-tar` or `nanotar` reads
- * the maps of any form.
+ * No library does this: `tar` skips a sparse member of GNU's format, and neither it nor `tar-stream`, `modern-tar` or
+ * `nanotar` reads the maps of any form.
  */
 import type { Extent } from './image-reader.ts'
 
@@ -15,11 +15,11 @@ export type TarHeader = {
   readonly name: string
   /** The target of a link. */
   readonly link: string
-  /** `MAJOR:MINOR` */
+  /** The numbers of a device node, as `MAJOR:MINOR`. */
   readonly device: string
-  /** Bytes in the archive after the header, without padding. */
+  /** The size of the data that follows the header in the archive, without padding. */
   readonly bytes: number
-  /** Set for a sparse file of GNU's own format. */
+  /** The real size and the first extents of a sparse file in GNU's own format. */
   readonly sparse?: {
     readonly realBytes: number
     readonly map: readonly Extent[]
@@ -27,7 +27,7 @@ export type TarHeader = {
   }
 }
 
-/** Undefined for a block that is no header: its checksum is wrong. */
+/** Parses a header block. Returns `undefined` if its checksum is wrong, which means that the block is not a header. */
 export function parseHeader(block: Buffer): TarHeader | undefined {
   let sum = 0
   for (let at = 0; at < block.length; at++) sum += at >= 148 && at < 156 ? 0x20 : (block[at] ?? 0)
@@ -52,7 +52,7 @@ export function parseHeader(block: Buffer): TarHeader | undefined {
   }
 }
 
-/** Makes the header of a device one of /dev/null. */
+/** Rewrites a device's header so that it describes /dev/null. */
 export function toNullDevice(block: Buffer): void {
   block.write('3', 156)
   block.write('0000001\u00000000003\0', 329)
@@ -60,7 +60,7 @@ export function toNullDevice(block: Buffer): void {
   block.write(`${sum.toString(8).padStart(6, '0')}\0`, 148)
 }
 
-/** A block that continues the map of a sparse file. */
+/** Parses a block that continues the map of a sparse file. */
 export const parseMapBlock = (block: Buffer): { map: readonly Extent[]; continues: boolean } => ({
   map: mapIn(block, 0, 21),
   continues: block[504] === 1,
@@ -74,7 +74,7 @@ function mapIn(block: Buffer, from: number, entries: number): Extent[] {
     .map((at) => ({ start: numberAt(block, at, 12), length: numberAt(block, at + 12, 12) }))
 }
 
-/** Octal digits, or GNU's binary form for large numbers. */
+/** Reads a numeric field, which has octal digits or, for large numbers, GNU's binary form. */
 function numberAt(block: Buffer, at: number, length: number): number {
   if (((block[at] ?? 0) & 0x80) !== 0) return block.readUIntBE(at + length - 6, 6)
   return Number.parseInt(textAt(block, at, length).trim() || '0', 8)
@@ -85,7 +85,7 @@ function textAt(block: Buffer, at: number, length: number): string {
   return block.toString('utf8', at, end < 0 || end > at + length ? at + length : end)
 }
 
-/** Records of an extended header: `LENGTH KEY=VALUE\n`. */
+/** Parses the records of a PAX extended header, each of the form `LENGTH KEY=VALUE\n`. */
 export function parseAttributes(content: Buffer): Map<string, string> {
   const found = new Map<string, string>()
   for (let at = 0; at < content.length;) {
@@ -100,7 +100,7 @@ export function parseAttributes(content: Buffer): Map<string, string> {
   return found
 }
 
-/** The map of format 0.1: `START,LENGTH,...`. */
+/** Parses a sparse map of format 0.1, which is `START,LENGTH,...`. */
 export function parseMap(text: string): Extent[] {
   const numbers = text.split(',').map(Number)
   return Array.from({ length: Math.floor(numbers.length / 2) }, (_, i) => ({

@@ -21,34 +21,40 @@ export type Change<K extends Key> =
 
 export type Database<K extends Key> = {
   entries(): AsyncIterable<readonly [K, Uint8Array]>
-  /** Keys from `gte` up to but not including `lt`, in order. */
+  /** Returns the keys from `gte` up to but not including `lt`, in order. */
   keys(range: { readonly gte: K; readonly lt: K }): Promise<K[]>
-  /** The first `limit` entries after a key, in order. */
+  /** Returns the first `limit` entries after a key, in order. */
   page(gt: K, limit: number): Promise<(readonly [K, Uint8Array])[]>
   getMany(keys: readonly K[]): Promise<(Uint8Array | undefined)[]>
   hasMany(keys: readonly K[]): Promise<boolean[]>
-  /** Atomic; one call at a time. @throws GodwitError DISK_FULL, IO */
+  /** Applies the changes atomically. Only one call may run at a time. @throws GodwitError DISK_FULL, IO */
   batch(changes: readonly Change<K>[], sync: boolean): Promise<void>
   close(): Promise<void>
 }
 
 export type Layout<K extends Key> = {
   readonly keyEncoding: K extends string ? 'utf8' : 'view'
-  /** Key of the folder's format version. */
+  /** The key under which the folder's format version is stored. */
   readonly versionKey: K
   readonly version: number
-  /** Version of a new folder, if older versions may still open it. */
+  /**
+   * The format version that a new folder gets, if it is lower than `version` so that older releases can still open the
+   * folder.
+   */
   readonly created?: number
 }
 
-/** Size of LevelDB's memtable and log. The default suffices for small batches. */
+/** The size of LevelDB's memtable and log. LevelDB's default suffices for small batches. */
 const WRITE_BUFFER_BYTES = DATABASE_REOPEN_BYTES / 2
-/** LevelDB's block cache. The default of 8 MiB is too much of a peer's memory. */
+/** The size of LevelDB's block cache. The default of 8 MiB is too much of a peer's memory. */
 const CACHE_BYTES = 2 * 1024 * 1024
-/** File that tests for the space that reopening needs. A crash may leave it; LevelDB ignores it. */
+/**
+ * The name of a temporary file that tests whether there is enough space to reopen LevelDB. A crash may leave the file,
+ * which LevelDB ignores.
+ */
 const ROOM = 'room'
 
-/** DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, DISK_FULL or IO when the folder cannot be opened. */
+/** Opens a database. Fails with DATA_LOCKED, DATA_NEWER, DATA_CORRUPT, DISK_FULL or IO if the folder cannot be opened. */
 export async function openDatabase<K extends Key>(
   folder: string,
   layout: Layout<K>,
@@ -99,7 +105,7 @@ function databaseOn<K extends Key>(
   layout: Layout<K>,
 ): Database<K> {
   let level = opened
-  /** Previous values of a failed batch's keys; they must be restored before any other write. */
+  /** The previous values of a failed batch's keys, which must be restored before any other write. */
   let undo: Change<K>[] | undefined
 
   const priorOf = async (changes: readonly Change<K>[]): Promise<Change<K>[]> => {
@@ -110,7 +116,7 @@ function databaseOn<K extends Key>(
       return value === undefined ? { type: 'del', key } : { type: 'put', key, value }
     })
   }
-  /** Reads wait while the folder is being reopened. */
+  /** A promise on which reads wait while the folder is being reopened. */
   let reopening: Promise<void> = Promise.resolve()
   const reopen = async (changes: readonly Change<K>[]): Promise<void> => {
     if (level.status === 'open') {
@@ -167,7 +173,7 @@ function databaseOn<K extends Key>(
   }
 }
 
-/** Throws ENOSPC while there is no space to reopen LevelDB: once closed it could not even be read. */
+/** Throws ENOSPC if there is not enough space to reopen LevelDB. Closing the database would then make even reads fail. */
 async function probeRoom(folder: string): Promise<void> {
   const path = join(folder, ROOM)
   const file = await open(path, 'w')
@@ -181,7 +187,7 @@ async function probeRoom(folder: string): Promise<void> {
   }
 }
 
-/** LevelDB reports errors as English text; these are strerror's for a full disk. */
+/** Matches strerror's messages for a full disk, because LevelDB reports errors only as English text. */
 const FULL = /No space left on device|Disk quota exceeded/
 
 function levelFailure(error: unknown, folder: string): Failure {
@@ -194,6 +200,6 @@ function levelFailure(error: unknown, folder: string): Failure {
   if (typeof code === 'string' && code.startsWith('LEVEL_'))
     return { code: 'IO', path: folder, why: String(message).slice(0, 300) }
   const failure = failureOf(error)
-  // An error on an open file does not name the file.
+  // The folder is added as the path, because an error on an open file does not name the file.
   return failure.code === 'DISK_FULL' || failure.code === 'IO' ? { ...failure, path: folder } : failure
 }

@@ -1,4 +1,7 @@
-/** The history on LevelDB. A damaged folder is put aside, and the history starts again: no peer stays down for it. */
+/**
+ * Stores a host's history in LevelDB. A damaged folder is quarantined and the history starts again empty, so that the
+ * damage does not keep the peer from starting.
+ */
 import { rename, rm } from 'node:fs/promises'
 import { failureOf } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -6,7 +9,7 @@ import type { HistoryStore } from '../history-store.ts'
 import { openDatabase } from './database.ts'
 
 export type LevelHistory = HistoryStore & {
-  /** Why the earlier history was put aside. */
+  /** The reason why the previous history was quarantined, if it was. */
   readonly damaged: string | undefined
   close(): Promise<void>
 }

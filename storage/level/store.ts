@@ -20,17 +20,20 @@ import type { Op, Store } from '../store.ts'
 import { openDatabase, type Change, type Database } from './database.ts'
 
 export type LevelStore = Store & {
-  /** Done when everything written before is on disk or has failed. Do not write afterwards. */
+  /** Closes the store once all earlier writes are on disk or have failed. Do not write afterwards. */
   close(): Promise<void>
 }
 
 const VERSION = 1
-/** Size of one batch: LevelDB copies it twice, and later writes wait for it. */
+/** The size limit of one batch. LevelDB copies a batch twice, and later writes wait for it. */
 const BATCH_BYTES_MAX = 4 * 1024 * 1024
 
 type QueuedWrite = { readonly batch: readonly Op[]; readonly durable: boolean; readonly done: Done<void> }
 
-/** Returns true for a record that it has taken over, which `recovered` then lacks. So it need not be in memory twice. */
+/**
+ * A callback that sees each record while the store opens. If it returns true, it has taken the record and `recovered`
+ * omits it, so the record is not in memory twice.
+ */
 export type Reader = (key: string, value: Uint8Array) => boolean
 
 export async function openStore(folder: string, takes?: Reader): Promise<Outcome<LevelStore>> {
@@ -99,14 +102,17 @@ function storeOn(database: Database<string>, pairs: readonly (readonly [string, 
   }
 }
 
-/** After a bug in a flush nothing is written any more. A rejection would only be logged, so this makes an uncaught exception of it. */
+/**
+ * Rethrows a bug in a flush as an uncaught exception, which ends the process. The store can write nothing after such a
+ * bug, and a rejection would only be logged.
+ */
 function endProcess(error: unknown): void {
   setImmediate(() => {
     throw error
   })
 }
 
-/** How many writes fit into one batch; at least one. */
+/** Returns how many waiting writes fit into one batch, and at least 1. */
 function countThatFits(waiting: readonly QueuedWrite[]): number {
   let bytes = 0
   const over = waiting.findIndex(({ batch }) => {
@@ -116,7 +122,10 @@ function countThatFits(waiting: readonly QueuedWrite[]): number {
   return over === -1 ? waiting.length : Math.max(1, over)
 }
 
-/** LevelDB cannot clear a range within a batch, so a `clear` becomes deletions of the keys that exist by then. */
+/**
+ * Converts the store's operations to LevelDB changes. LevelDB cannot clear a range within a batch, so a `clear` becomes
+ * deletions of the keys that exist by then.
+ */
 async function toChanges(database: Database<string>, ops: readonly Op[]): Promise<Change<string>[]> {
   const changes = new Map<string, Change<string>>()
   for (const op of ops) {

@@ -15,7 +15,7 @@ import { COMMAND, DONT_FRAGMENT, nbdFault, ONE_RUN, type Parser, requestFrame } 
 
 export type NbdExport = {
   readonly bytes: number
-  /** Whether the server provides a context that was requested. */
+  /** Returns whether the server provides a metadata context that was requested. */
   has(context: string): boolean
   /**
    * Fills `into` with the disk's content from `position` on. The caller must not use the buffer meanwhile.
@@ -23,10 +23,10 @@ export type NbdExport = {
    * @param isUnfragmented Set it only for QEMU. With it QEMU sends holes as data, and answers a bad sector with an error instead of hanging up.
    */
   read(position: number, into: Uint8Array, isUnfragmented?: boolean): Promise<void>
-  /** Writes `content` from `position` on, without an order among writes that are not awaited. It is on disk after `flush`. */
+  /** Writes `content` at `position`. Concurrent writes have no defined order. The data is on disk only after `flush`. */
   write(position: number, content: Uint8Array): Promise<void>
   flush(): Promise<void>
-  /** Reports the flags of a context for the whole disk or a part of it, in order. */
+  /** Reports the flags of a metadata context for the whole disk or a part of it, as runs in ascending order. */
   runs(
     context: string,
     each: (run: Extent & { readonly flags: number }) => void,
@@ -35,7 +35,10 @@ export type NbdExport = {
   close(): Promise<void>
 }
 
-/** One request for a status covers at most `bytes` of the disk. With `isContinued` it asks only how far the last run goes on. */
+/**
+ * The parameters of one block status request. It covers at most `bytes` of the disk. With `isContinued` it asks only
+ * how far the last run extends.
+ */
 export type StatusQuestion = { readonly bytes: number; readonly isContinued: boolean }
 export type StatusAnswer = { readonly question: StatusQuestion; readonly runs: readonly Run[] }
 
@@ -45,18 +48,24 @@ type Wanted = ExportTerms & {
   readonly nextStatus?: (context: string, last: StatusAnswer | undefined) => StatusQuestion
 }
 
-/** A running server answers the handshake at once; but qemu-nbd first opens a large qcow2. */
+/**
+ * The timeout of the handshake. A running server answers at once, but qemu-nbd may first have to open a large qcow2
+ * file.
+ */
 const OPEN_MS = 15_000
-/** Limit for one read, even of a failing disk. */
+/** The timeout of one request, which allows even for a read from a failing disk. */
 const ANSWER_MS = 60_000
-/** Limit for an orderly disconnect; then the socket is closed. */
+/** The timeout of an orderly disconnect, after which the socket is destroyed. */
 const CLOSE_MS = 1_000
-/** Requested and not answered: eight jobs of an import, which keep a disk busy while workers hash. */
+/** The most bytes in unanswered requests. That is eight jobs of an import, which keep a disk busy while workers hash. */
 const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
-/** A status makes the server walk through tables: 1 GiB at a time ends well within ANSWER_MS. */
+/**
+ * The default block status request. The server has to walk its tables for it, and 1 GiB at a time finishes well within
+ * ANSWER_MS.
+ */
 export const WHOLE_SPAN: StatusQuestion = { bytes: 1024 ** 3, isContinued: false }
 const OVERLAP_BYTES = 4_096
-/** Size of one read from the socket. */
+/** The size of one read from the socket. */
 const SOCKET_READ_BYTES = 256 * 1024
 
 /**
@@ -80,7 +89,7 @@ function operations(
   { at, nextStatus = () => WHOLE_SPAN }: Wanted,
 ): Omit<NbdExport, 'bytes'> {
   const has = (context: string): boolean => [...connection.agreed.contexts.values()].includes(context)
-  /** A server takes only so much in one request. */
+  /** Splits a read or write into requests of at most the size that the server accepts. */
   const inParts = async (
     position: number,
     bytes: Uint8Array,
@@ -116,7 +125,7 @@ function operations(
       for (let position = start; position < end;) {
         const question = nextStatus(context, last)
         const isOneRun = question.isContinued
-        // The request begins inside the last run, so that the server does not begin another one.
+        // A continuation begins inside the last run, so that the server extends that run instead of starting another.
         const from = isOneRun ? Math.max(start, position - OVERLAP_BYTES) : position
         const length = Math.min(question.bytes, end - from)
         const answer = await toPromise<ReadonlyMap<string, readonly Run[]>>((done) =>
@@ -141,12 +150,12 @@ class Connection {
   readonly #at: string
   readonly #socket: Socket
   readonly #pending: Transmission['pending'] = new Map()
-  /** Requests beyond IN_FLIGHT_BYTES_MAX; the callers bound their number. */
+  /** The requests that wait because of IN_FLIGHT_BYTES_MAX. The callers bound their number. */
   readonly #waiting: Request[] = []
   #agreed: AgreedTerms | undefined
   #inFlightBytes = 0
   #cookie = 0n
-  /** Why the connection has ended. */
+  /** The reason why the connection has ended, if it has. */
   #failure: Failure | undefined
 
   constructor(wanted: ExportTerms & { readonly socketPath: string }) {
@@ -170,7 +179,8 @@ class Connection {
         callback: (count, buffer) => this.#receive(intake, buffer.subarray(0, count)),
       },
     })
-    // The first error comes from connect(2); after later ones the socket closes.
+    // This handler matters only for an error of connect(2). After later errors the socket closes, which the next
+    // handler reports.
     this.#socket.on('error', reject)
     this.#socket.on('close', () => {
       clearTimeout(timer)
@@ -193,7 +203,10 @@ class Connection {
     this.#pump()
   }
 
-  /** Disconnects in order if every request is answered; else at once, and open requests fail. */
+  /**
+   * Disconnects cleanly if every request has been answered. Otherwise it destroys the socket at once, and open requests
+   * fail.
+   */
   async close(): Promise<void> {
     if (this.#socket.destroyed) return
     const closed = new Promise<void>((resolve) => this.#socket.once('close', () => resolve()))
@@ -237,7 +250,7 @@ class Connection {
     const cookie = this.#cookie++
     const { position, length } = rangeOf(request)
     const what = `${request.kind} of ${this.#at} at ${position}`
-    // One missing answer ends the connection: the other requests are for the same disk.
+    // One timeout ends the whole connection, because the other requests are for the same disk.
     const timer = setTimeout(() => this.#end({ code: 'TIMEOUT', what, afterMs: ANSWER_MS }), ANSWER_MS)
     this.#inFlightBytes += bytes
     const answered = (): void => {
@@ -249,7 +262,8 @@ class Connection {
     const isUnfragmented = request.kind === 'read' && request.isUnfragmented && this.agreed.structured
     const isOneRun = request.kind === 'status' && request.isOneRun
     const flags = (isUnfragmented ? DONT_FRAGMENT : 0) | (isOneRun ? ONE_RUN : 0)
-    // The requests of one turn share a system call, which costs more than reading a block.
+    // Corking lets the requests of one turn of the event loop share a system call, which costs more than reading a
+    // block.
     if (this.#socket.writableCorked === 0) {
       this.#socket.cork()
       process.nextTick(() => this.#socket.uncork())
@@ -289,7 +303,7 @@ function rangeOf(request: Request): { readonly position: number; readonly length
   }
 }
 
-/** The request, with `then` called before its own `done`. */
+/** Returns a copy of the request that calls `then` before the request's own `done`. */
 function callFirst(request: Request, then: () => void): Request {
   const both =
     <T>(done: Done<T>): Done<T> =>

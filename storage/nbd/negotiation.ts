@@ -1,5 +1,6 @@
 /**
- * The handshake of a reading NBD client (fixed newstyle), as a core: the server's bytes go in, options come out.
+ * The handshake of a reading NBD client (fixed newstyle), as a state machine without I/O: the server's bytes go in,
+ * options come out.
  *
  *   greeting ─▶ STRUCTURED_REPLY ─▶ SET_META_CONTEXT ─▶ GO ─▶ agreed
  *                     └─ refused: simple replies, no contexts ─┘
@@ -28,38 +29,50 @@ import {
 } from './wire.ts'
 
 export type ExportTerms = {
-  /** Names the export in errors. */
+  /** The name of the export in error messages. */
   readonly at: string
-  /** Empty for a server's only export. */
+  /** The export's name on the server, or an empty string for a server's only export. */
   readonly name: string
   readonly contexts: readonly string[]
 }
 
 export type AgreedTerms = {
-  /** Size of the disk. */
+  /** The size of the disk. */
   readonly bytes: number
-  /** The server answers READs with chunks that name their offset, not with one run of bytes. */
+  /**
+   * Whether the server sends structured replies, whose chunks name their offset, instead of one run of bytes for each
+   * READ.
+   */
   readonly structured: boolean
-  /** Metadata contexts by the number that replies use for them. */
+  /** The agreed metadata contexts, keyed by the id that replies use for them. */
   readonly contexts: ReadonlyMap<number, string>
-  /** Reads must start and end at multiples of this. */
+  /** The server's minimum block size. Reads must start and end at multiples of it. */
   readonly blockBytes: number
-  /** Longest READ. */
+  /** The size of the longest READ that the server accepts. */
   readonly readBytesMax: number
 }
 
-/** The protocol limits names and descriptions to 4,096 bytes; their headers take less than 64. */
+/**
+ * The size limit of a reply to an option. The protocol limits names and descriptions to 4,096 bytes, and their headers
+ * take less than 64.
+ */
 const ANSWER_BYTES_MAX = 4_096 + 64
-/** A server may send unrequested infos and contexts, but no more than this. */
+/** The most replies to one option, which bounds the unrequested infos and contexts that a server may send. */
 const ANSWERS_MAX = 64
-/** Size of a READ that every server must accept. */
+/** The size of a READ that every server must accept. */
 const READ_BYTES_MAX = 32 * 1024 * 1024
-/** Reads are split at multiples of the smallest chunk of an image. */
+/**
+ * The largest minimum block size that is accepted from a server, because reads are split at multiples of the smallest
+ * chunk size of an image.
+ */
 const BLOCK_BYTES_MAX = 4_096
 
 type Answer = { readonly kind: number; readonly data: Buffer }
 
-/** `send` passes bytes to the server, in order and at once. */
+/**
+ * Runs the handshake, and returns the agreed parameters. `send` must pass bytes to the server in order and without
+ * delay.
+ */
 export function* negotiate(terms: ExportTerms, send: (bytes: Uint8Array) => void): Parser<AgreedTerms> {
   const greeting = Buffer.alloc(GREETING_BYTES)
   yield greeting
@@ -90,7 +103,7 @@ function* metaContexts(terms: ExportTerms, send: (bytes: Uint8Array) => void): P
   for (let answers = 0; answers < ANSWERS_MAX; answers++) {
     const { kind, data } = yield* answer(terms, OPTION.SET_META_CONTEXT)
     if (kind === REPLY.ACK) return agreed
-    // The server has no contexts. A caller that needs one reports it.
+    // A refusal means that the server has no contexts. A caller that needs a context reports the error.
     if (kind >= REPLY_ERROR) return new Map()
     if (kind !== REPLY.META_CONTEXT || data.length < 5)
       throw nbdFault(at, `contexts: an answer of type ${kind}`)
@@ -158,7 +171,7 @@ function* answer({ at }: ExportTerms, option: number): Parser<Answer> {
   return { kind: head.readUInt32BE(12), data }
 }
 
-/** Meaning of NBD_REP_ERR_*; a server may add a message. */
+/** The meaning of each NBD_REP_ERR_* code. A server may add a message of its own. */
 const REFUSALS: Readonly<Record<number, string>> = {
   1: 'it does not know NBD_OPT_GO',
   2: 'its policy forbids it',

@@ -1,6 +1,6 @@
 /**
- * Parses an NBD server's answers in transmission, as a core: simple and structured replies to READ, WRITE, FLUSH and
- * BLOCK_STATUS, in any order, each checked against its request.
+ * Parses an NBD server's answers in the transmission phase, without doing I/O: simple and structured replies to READ,
+ * WRITE, FLUSH and BLOCK_STATUS, in any order, each checked against its request.
  *
  * Invariants: content is written straight into the requester's buffer; a read succeeds once, and only if it is
  * complete; no byte is accepted without an open request. Answers that exceed or repeat a request, come in too many
@@ -16,7 +16,7 @@ export type Run = { readonly length: number; readonly flags: number }
 type ReadRequest = {
   readonly kind: 'read'
   readonly position: number
-  /** Filled by the answer; the caller must not use it until `done`. */
+  /** The buffer that the reply fills. The caller must not use it until `done`. */
   readonly into: Uint8Array
   readonly isUnfragmented?: boolean
   readonly done: Done<void>
@@ -26,39 +26,42 @@ type StatusRequest = {
   readonly position: number
   readonly length: number
   readonly isOneRun?: boolean
-  /** For each context, from `position` on: at least one run, and possibly less than was requested. */
+  /**
+   * Receives the runs of each context from `position` on. There is at least one run, but the runs may cover less than
+   * was requested.
+   */
   readonly done: Done<ReadonlyMap<string, readonly Run[]>>
 }
 type WriteRequest = {
   readonly kind: 'write'
   readonly position: number
-  /** The caller must not change it until `done`. */
+  /** The data to write. The caller must not change it until `done`. */
   readonly content: Uint8Array
   readonly done: Done<void>
 }
 type FlushRequest = { readonly kind: 'flush'; readonly done: Done<void> }
 export type Request = ReadRequest | StatusRequest | WriteRequest | FlushRequest
 
-/** An open request, and what has arrived for it. */
+/** An open request, with the parts of its reply that have arrived. */
 type Pending = {
   readonly request: Request
-  /** Ranges of a read that have arrived: ascending, with gaps between them. */
+  /** The ranges of a read that have arrived, in ascending order. Adjacent ranges are merged. */
   readonly covered: { start: number; end: number }[]
   readonly runs: Map<string, readonly Run[]>
   fault: string | undefined
 }
 
 export type Transmission = {
-  /** Names the export in errors. */
+  /** The name of the export in error messages. */
   readonly at: string
   readonly agreed: Pick<AgreedTerms, 'structured' | 'contexts'>
-  /** By cookie. */
+  /** The open requests, keyed by their cookie. */
   readonly pending: Map<bigint, Pending>
 }
 
-/** 128 Ki runs of one context, which is QEMU's limit, and the number of the context. */
+/** The size limit of a block status reply: the context's id, and 128 Ki runs, which is QEMU's limit. */
 const STATUS_BYTES_MAX = 4 + 8 * 128 * 1024
-/** Gaps between the received pieces of one read. Servers send pieces in order, or nearly. */
+/** The most separate ranges that one partly answered read may have. Servers send the pieces in order, or nearly so. */
 const PIECES_MAX = 1_024
 /** The protocol's limit for the message of an error. */
 const WORDS_BYTES_MAX = 4_096
@@ -66,7 +69,7 @@ const WORDS_BYTES_MAX = 4_096
 export const addRequest = (pending: Transmission['pending'], cookie: bigint, request: Request): void =>
   void pending.set(cookie, { request, covered: [], runs: new Map(), fault: undefined })
 
-/** Never returns: the stream ends with a fault, or with the connection. */
+/** Parses replies and completes their requests. It never returns: it ends only by throwing, or when the connection ends. */
 export function* replies(transmission: Transmission): Parser<never> {
   const { at } = transmission
   const magic = Buffer.alloc(4)
@@ -86,7 +89,8 @@ function* simple(transmission: Transmission): Parser<void> {
   const cookie = head.readBigUInt64BE(4)
   const pending = findPending(transmission, cookie)
   const { request } = pending
-  // With structured replies a READ has no simple one, and a BLOCK_STATUS never succeeds with one.
+  // Once structured replies are agreed, a READ must not get a simple reply. A BLOCK_STATUS may get a simple reply only
+  // as an error.
   if (
     (request.kind === 'read' && transmission.agreed.structured) ||
     (request.kind === 'status' && error === 0)
@@ -124,7 +128,7 @@ function* chunk(transmission: Transmission): Parser<void> {
       yield* status(transmission, pending, length)
       break
     default:
-      // Unknown types of errors have the same beginning.
+      // Error chunks of unknown types begin with the same fields as known errors, so they can be parsed too.
       if (kind < CHUNK.ERROR) throw nbdFault(at, `a chunk of type ${kind}`)
       yield* refusal(transmission, pending, length)
   }
@@ -152,13 +156,13 @@ function* hole(transmission: Transmission, pending: Pending, length: number): Pa
   request.into.fill(0, start, start + bytes)
 }
 
-/** Records a piece of a read; returns its offset in the buffer. */
+/** Records a received piece of a read, and returns its offset in the buffer. */
 function addPiece(at: string, { request, covered }: Pending, offset: bigint, length: number): number {
   const room = request.kind === 'read' ? request.into.length : 0
   if (length === 0 || offset < 0n || offset + BigInt(length) > BigInt(room))
     throw nbdFault(at, 'content outside of the request')
   const [start, end] = [Number(offset), Number(offset) + length]
-  // From the end, because servers send pieces in order.
+  // The search starts at the last range, because servers send pieces in order.
   let after = covered.length
   while (after > 0 && (covered[after - 1] as { start: number }).start >= end) after--
   const before = covered[after - 1]
@@ -217,7 +221,10 @@ function findPending({ at, pending }: Transmission, cookie: bigint): Pending {
   return found
 }
 
-/** The last chunk has arrived: either the answer is complete, or the server has reported an error. */
+/**
+ * Completes a request whose last reply chunk has arrived. Throws if the reply is incomplete although the server has
+ * reported no error.
+ */
 function finishRequest(
   transmission: Transmission,
   cookie: bigint,

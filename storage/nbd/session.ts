@@ -1,6 +1,7 @@
 /**
- * The server's side of a connection of NBD, as a core: serves one disk for reading, without structured replies, as far as
- * QEMU needs it. The client's bytes go in; answers come out through `send`, and reads through `read`.
+ * The server's side of an NBD connection, as a state machine without I/O. It serves one disk for reading, without
+ * structured replies, as far as QEMU needs it. The client's bytes go in; answers come out through `send`, and reads
+ * through `read`.
  *
  *   greeting ─▶ options, refused except for GO ─▶ READ … ─▶ DISCONNECT
  *
@@ -29,20 +30,20 @@ import {
 export type ReadRequest = { readonly cookie: bigint; readonly position: number; readonly length: number }
 
 type Served = {
-  /** Names the disk in errors. */
+  /** The name of the disk in error messages. */
   readonly at: string
   readonly bytes: number
   /** Passes bytes to the client, in order. */
   readonly send: (bytes: Uint8Array) => void
-  /** To be answered with `readReply`, in any order. */
+  /** Handles a READ. Each read must be answered with `readReply`, in any order. */
   readonly read: (request: ReadRequest) => void
 }
 
-/** Longest READ: what every server must accept. */
+/** The longest READ that is served, which is the size that every server must accept. */
 const READ_BYTES_MAX = 32 * 1024 * 1024
-/** QEMU sends a name and a list of contexts, each of which may have 4,096 bytes. */
+/** The size limit of an option. QEMU sends a name and a list of contexts, each of which may have 4,096 bytes. */
 const OPTION_BYTES_MAX = 16 * 1024
-/** HAS_FLAGS, READ_ONLY, CAN_MULTI_CONN */
+/** The export's transmission flags: HAS_FLAGS, READ_ONLY and CAN_MULTI_CONN. */
 const FLAGS = 1 | 2 | 256
 
 export function* session(served: Served): Parser<never> {
@@ -88,7 +89,7 @@ function optionReply(option: number, kind: number, data = Buffer.alloc(0)): Buff
   return Buffer.concat([u64(OPTION_REPLY_MAGIC), u32(option), u32(kind), u32(data.length), data])
 }
 
-/** What precedes the bytes of a successful READ. */
+/** Returns the header that precedes the data of a successful READ. */
 export function readReply(cookie: bigint): Buffer {
   return Buffer.concat([u32(SIMPLE_REPLY_MAGIC), u32(0), u64(cookie)])
 }

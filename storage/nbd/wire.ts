@@ -4,11 +4,14 @@
  */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 
-/** The server broke the protocol, or refused a request. `at` names the export to the operator. */
+/** Returns the error for a protocol violation or a refused request. `at` names the export to the operator. */
 export const nbdFault = (at: string, why: string): GodwitError =>
   new GodwitError({ code: 'IO', path: at, why: `NBD: ${why}`.slice(0, 300) })
 
-/** Whether the server has answered a request with EIO, which is 5 in the protocol. The connection is still usable then. */
+/**
+ * Returns whether the server has answered a request with EIO, which is 5 in the protocol. The connection is still
+ * usable then.
+ */
 export function isReadError(error: unknown): boolean {
   const failure = failureOf(error)
   return failure.code === 'IO' && /^NBD: error 5\b/.test(failure.why)
@@ -22,7 +25,7 @@ export type Parser<T> = Generator<Uint8Array, T, void>
 
 // Handshake -------------------------------------------------------------------------------------------------------
 
-/** "NBDMAGIC", "IHAVEOPT" and the server's flags. */
+/** The size of the server's greeting: "NBDMAGIC", "IHAVEOPT" and the server's flags. */
 export const GREETING_BYTES = 18
 export const GREETING = Buffer.from('NBDMAGICIHAVEOPT', 'latin1')
 export const FLAG_FIXED_NEWSTYLE = 1
@@ -32,7 +35,7 @@ export const OPTION = { GO: 7, STRUCTURED_REPLY: 8, SET_META_CONTEXT: 10 } as co
 export const OPTION_REPLY_MAGIC = 0x3e889045565a9n
 export const OPTION_REPLY_BYTES = 20
 export const REPLY = { ACK: 1, INFO: 3, META_CONTEXT: 4 } as const
-/** Replies from here on are refusals. */
+/** Reply types from this value on are errors. */
 export const REPLY_ERROR = 2 ** 31
 export const REPLY_UNSUPPORTED = REPLY_ERROR + 1
 export const INFO = { EXPORT: 0, BLOCK_SIZE: 3 } as const
@@ -47,7 +50,7 @@ export function optionFrame(option: number, data: Uint8Array): Buffer {
   return Buffer.concat([head, data])
 }
 
-/** A string after its length. */
+/** Encodes a string with a 32-bit length prefix. */
 export function counted(text: string): Buffer {
   const bytes = Buffer.from(text, 'utf8')
   return Buffer.concat([u32(bytes.length), bytes])
@@ -92,7 +95,7 @@ export const CHUNK = {
 export const DONT_FRAGMENT = 4
 /** This flag of a BLOCK_STATUS asks for the first run only. */
 export const ONE_RUN = 8
-/** Flag of `base:allocation`: the range reads as zeros. */
+/** The flag of the context `base:allocation` that means that a range reads as zeros. */
 export const STATE_ZERO = 2
 
 export function requestFrame(

@@ -1,8 +1,10 @@
 /**
- * A worker thread that takes calls and makes calls (thread-calls.ts): `Thread` is the end that starts it, `serve` the other one.
+ * A worker thread that takes calls and makes calls (thread-calls.ts): `Thread` is the parent's end, and `serve` is the
+ * worker's end.
  *
- * Invariant: a thread is not ended in the middle of a call, unless it hangs. Node aborts the whole process when a thread is ended while
- * zlib creates a context (1 in 500 exits, under constant compression). So a thread is asked to exit, and an exiting process waits for it.
+ * Invariant: a thread is not ended in the middle of a call, unless it hangs. Node aborts the whole process when a
+ * thread is ended while zlib creates a context (1 in 500 exits, under constant compression). So a thread is asked to
+ * exit, and an exiting process waits for it.
  */
 import assert from 'node:assert/strict'
 import { extname } from 'node:path'
@@ -19,27 +21,36 @@ import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
 type Terms = {
-  /** Its source file. A package has the compiled one in its place. */
+  /** The thread's source file. An installed package has the compiled file in its place. */
   readonly file: URL
   readonly heapMiB: number
-  /** For `threadData`. */
+  /** The value that `threadData` returns in the thread. */
   readonly data?: unknown
-  /** Answer the calls of the thread. */
+  /** The handlers for calls from the thread. */
   readonly handlers?: Handlers
-  /** What open calls fail with when the thread dies. */
+  /** Builds the error with which open calls fail when the thread dies. */
   readonly errorOf?: (why: string) => Error
 }
 
 type Start = { readonly data: unknown; readonly flags: Int32Array; readonly answers: MessagePort }
 
-/** Places of flags in shared memory: neither an exiting process nor a waiting thread receives messages. */
+/**
+ * The indexes of the flags in shared memory. Flags are needed because neither an exiting process nor a blocked thread
+ * receives messages.
+ */
 const [IS_BUSY, IS_ENDED, IS_ANSWERED] = [0, 1, 2]
-/** The id of a call for which the thread waits. Its answer has a port of its own, because further calls may be queued before it. */
+/**
+ * The id of a call on which the thread blocks. Its answer has a port of its own, because further calls may be queued
+ * before it.
+ */
 const BLOCKING = 0
 const EXIT = 'exit'
-/** How long a thread gets to exit once it was asked to. A busy one needs milliseconds; a new one must load its modules first. */
+/**
+ * How long a thread gets to exit once it was asked to. A busy thread needs milliseconds, but a new thread must load its
+ * modules first.
+ */
 const EXIT_MS = 2_000
-/** Longest wait of an exiting process for one thread. A task of an import takes a tenth of it. */
+/** The longest time that an exiting process waits for one thread. A task of an import takes a tenth of this time. */
 const LAST_CALL_MS = 3_000
 
 /** The flags of all threads that have not exited. */
@@ -50,7 +61,7 @@ process.on('exit', () => {
   for (const flags of running) Atomics.wait(flags, IS_BUSY, 1, LAST_CALL_MS)
 })
 
-/** It keeps the process alive only while a call to it is open. */
+/** The parent's handle on a worker thread. It keeps the process alive only while a call to the thread is open. */
 export class Thread {
   readonly calls: ThreadCalls
   readonly #worker: Worker
@@ -102,7 +113,7 @@ export class Thread {
     return Atomics.load(this.#flags, IS_ENDED) === 1
   }
 
-  /** Open calls fail with `why`. Asks the thread to exit, and terminates it only if it does not. */
+  /** Asks the thread to exit, and terminates it only if it does not. Open calls fail with `why`. */
   async end(why: Error): Promise<void> {
     this.#close(why)
     this.#worker.postMessage(EXIT)
@@ -118,10 +129,10 @@ export class Thread {
   }
 }
 
-/** In a thread: the `data` that it was started with. */
+/** Returns the `data` with which the current worker thread was started. */
 export const threadData = (): unknown => (workerData as Start).data
 
-/** In a thread: answers calls. What a handler does before its first `await` is safe from an exit of the process. */
+/** Serves the parent's calls in a worker thread. An exiting process waits for a handler up to its first `await`. */
 export function serve(handlers: Handlers): ThreadCalls {
   const port = parentPort
   assert(port !== null, 'runs as a worker thread')
@@ -131,9 +142,10 @@ export function serve(handlers: Handlers): ThreadCalls {
     handlers,
   )
   port.on('message', (message: Message | typeof EXIT) => {
-    // Ends this thread, not the process.
+    // In a worker, `process.exit` ends only the thread.
     if (message === EXIT) process.exit()
-    // Each side sets its own flag before it reads the other's, so one of them always sees both.
+    // The thread sets IS_BUSY before it reads IS_ENDED, and the parent does the reverse, so at least one of them sees
+    // both flags.
     Atomics.store(flags, IS_BUSY, 1)
     if (Atomics.load(flags, IS_ENDED) === 0) calls.receive(message)
     set(flags, IS_BUSY, 0)
@@ -141,7 +153,7 @@ export function serve(handlers: Handlers): ThreadCalls {
   return calls
 }
 
-/** In a thread, for code that cannot await: makes a call, and blocks until it is answered. */
+/** Calls the parent from a worker thread, and blocks until the answer arrives. It is for code that cannot await. */
 export function callAndWait(method: string, params: unknown): unknown {
   const { answers, flags } = workerData as Start
   Atomics.store(flags, IS_ANSWERED, 0)
@@ -153,7 +165,7 @@ export function callAndWait(method: string, params: unknown): unknown {
   return answer.value
 }
 
-/** The thread begins no further call, and stops waiting for an answer. */
+/** Tells a thread to begin no further call, and wakes it if it is blocked on an answer. */
 function refuseCalls(flags: Int32Array): void {
   set(flags, IS_ENDED, 1)
   set(flags, IS_ANSWERED, 1)
