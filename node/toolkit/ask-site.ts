@@ -1,4 +1,4 @@
-/** Asks a site, this one or another, through one of its peers, or passes a request on to it. */
+/** Sends or forwards a request to a site, through one of its peers. The site may be this peer's own. */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { refuse } from '../../protocols/outcome.ts'
@@ -20,23 +20,36 @@ export type Site = { readonly id: string; readonly name: string }
 type Terms = {
   readonly timeoutMs?: number
   /**
-   * A request that changes something names the command that shows whether the change was made.
-   * No second peer is asked after a silent one, which may have made it.
+   * For a request that changes something, the command that shows whether the change was made. Such a request is not
+   * retried at a second peer after a timeout, because the first peer may have made the change.
    */
   readonly check?: string
-  /** The peer that the question is about. All peers of the site are asked until one answers; that peer comes last, as it may be dead. */
+  /**
+   * The peer that the request is about. All peers of the site are then tried until one answers, and the named peer
+   * comes last, because it may be dead.
+   */
   readonly about?: PeerId
 }
 type SiteCall = Call<{ readonly site?: string | undefined }>
 
-/** A peer may have died a moment ago, or not be upgraded yet. Each further one makes an operator wait longer for a site that is cut off. */
+/**
+ * The number of a site's peers that are tried. The first peer may have just died, or not be upgraded yet. Each further
+ * peer makes an operator wait longer for a site that is cut off.
+ */
 const PEERS_ASKED = 2
-/** A dial over a slow link, and a read from the site's leader. */
+/** The default timeout, which covers a dial over a slow link and a read from the site's leader. */
 const ANSWER_MS = 4_000
-/** Bounds the dials in progress: most sites are not connected when they are asked. */
+/**
+ * The number of sites that are asked in parallel. It bounds the dials in progress, because most sites are not connected
+ * when they are asked.
+ */
 export const SITES_AT_ONCE = 32
 
-/** Without a name, this peer's site. @throws GodwitError NOT_FOUND */
+/**
+ * Finds a site by name or id. Without a name, returns this peer's site.
+ *
+ * @throws GodwitError NOT_FOUND
+ */
 export const findSite = ({ agreement, config: { identity } }: Context, name = identity.siteName): Site =>
   name === identity.siteName
     ? { id: identity.site, name }
@@ -58,11 +71,14 @@ export function* askSite<M extends RequestName>(
 export const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
   Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
 
-/** Those of them that this site may read. */
+/** Returns the sites that have peers, and that this site may read. */
 export const sitesInSight = (context: Context): Site[] =>
   sitesWithPeers(context).filter(({ id }) => seesSite(context, id))
 
-/** Sites are named, and in the order of their names. */
+/**
+ * Sends a request to each site that this site may read. Returns the answers and the silent sites, both sorted by site
+ * name.
+ */
 export function* askEachSite<M extends RequestName>(
   context: Context,
   method: M,
@@ -80,14 +96,17 @@ export function* askEachSite<M extends RequestName>(
   }
 }
 
-/** The handler continues only at the site that the request names, with that site's current log (forwarding.ts). */
+/**
+ * Forwards the request to the site that it names. The handler continues only at that site, after trying to catch up
+ * with the site's log (forwarding.ts).
+ */
 export function* atNamedSite(context: Context, call: SiteCall, terms: Terms = {}): Routine {
   const site = findSite(context, call.params.site)
   if (site.id !== context.config.identity.site) return yield* passToSite(context, site, call, terms)
   yield* tryToCatchUp(context, 'site')
 }
 
-/** The handler continues only at the leader of the site that the request names. */
+/** Forwards the request to the leader of the site that it names. The handler continues only at that leader. */
 export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = {}): Routine {
   yield* atNamedSite(context, call, terms)
   const leader = yield* findSiteLeader(context)
@@ -95,7 +114,7 @@ export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = 
   answerWith(yield* askInTurn(context, [leader], `leader ${nameOfPeer(context, leader)}`, call, terms))
 }
 
-/** Ends the handler with the answer of another site. */
+/** Forwards the request to another site, and ends the handler with that site's answer. */
 export function* passToSite(context: Context, site: Site, call: Call, terms: Terms): Routine<never> {
   return answerWith(yield* askPeersOf(context, site, call, terms))
 }
@@ -108,7 +127,11 @@ function askPeersOf(context: Context, site: Site, call: Call, terms: Terms): Rou
   return askInTurn(context, asked, `site ${site.name}`, call, terms)
 }
 
-/** @param label What a failure calls the peers. */
+/**
+ * Tries the peers one after another, and returns the first answer.
+ *
+ * @param label The name for these peers in a failure, such as `site NAME`.
+ */
 function* askInTurn(
   context: Context,
   peers: readonly PeerId[],

@@ -6,7 +6,7 @@ import type { CallOptions, Rpc } from '../rpc/rpc.ts'
 
 type Asker<K extends keyof Rpc> = { readonly rpc: Pick<Rpc, K> }
 
-/** `peer` may be this one. */
+/** Sends a request to a peer, which may be this peer. */
 export const ask = <M extends RequestName>(
   { rpc }: Asker<'call'>,
   peer: PeerId,
@@ -15,7 +15,7 @@ export const ask = <M extends RequestName>(
   options?: CallOptions,
 ): Routine<Answer<M>> => waitFor((done) => rpc.call(peer, method, params, done, options))
 
-/** Asks this peer, as an operator would. */
+/** Sends a request to this peer, as an operator would. */
 export const askHere = <M extends RequestName>(
   { rpc }: Asker<'callLocal'>,
   method: M,

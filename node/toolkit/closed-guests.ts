@@ -1,6 +1,7 @@
 /**
- * `guestAccess: site`: the guests of this host are closed to other sites. The host refuses their requests that lead into a guest, and
- * those that would hand a guest's disks and memory to a host which lets them in.
+ * Enforces `guestAccess: site`, which closes this host's guests to other sites. The host refuses other sites' requests
+ * that lead into a guest. It also refuses their requests that would hand a guest's disks and memory to a host which is
+ * open to them.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -16,7 +17,7 @@ import { hasChecks } from '../rpc/roles.ts'
 export type Asked = {
   /** The peer that sent the request, or that admitted the operator who did. */
   readonly from: PeerId
-  /** `from` has passed on the request of another peer, which may be of any site. */
+  /** Whether `from` has forwarded the request for another peer, which may belong to any site. */
   readonly isPassedOn: boolean
   readonly method: string
   readonly params: unknown
@@ -29,14 +30,17 @@ export function refusesEntry(
   const { agreement, config } = context
   if (config.guestAccess !== 'site') return undefined
   const { peerName, site, siteName } = config.identity
-  // The mesh's log may not know the peer, as during a recovery.
+  // If the mesh's log does not know the peer, as during a recovery, its membership in the site's group decides.
   const isMember = (): boolean => agreement.site.isMember(from) && agreement.site.state.witness !== from
   const isOwn = (agreement.mesh.state.peers[from]?.site ?? (isMember() && site)) === site
   const what = isOwn && !isPassedOn ? undefined : wayIn(context, from, method, params)
   return what === undefined ? undefined : { code: 'GUESTS_CLOSED', what, host: peerName, site: siteName }
 }
 
-/** An operator at another machine belongs to the site of the peer that made its token. */
+/**
+ * Returns the check of a remote operator's requests. Such an operator belongs to the site of the peer that made the
+ * operator's token.
+ */
 export const refusesOperator =
   (context: Context) =>
   (id: PeerId, method: string, params: unknown): Failure | undefined => {
@@ -47,11 +51,11 @@ export const refusesOperator =
     )
   }
 
-/** Whether this host would try the checks of a move of that VM, which its source asks for. */
+/** Whether this host would run the checks that the source of the VM's move asks for. */
 export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =>
   config.guestAccess !== 'site' || agreement.site.state.vms[vm] !== undefined
 
-/** Whether a rule of the VM has that peer write its backups. */
+/** Whether the VM's protection rule names the peer as the writer of its backups. */
 export function isWriterOf(context: Context, vm: VmId, peer: PeerId): boolean {
   const { protect, vms } = context.agreement.site.state
   const record = vms[vm]
@@ -72,7 +76,10 @@ const AROUND: ReadonlySet<string> = new Set([
   'token.create-operator',
 ])
 
-/** For people; undefined if the request leads into no guest. */
+/**
+ * Names the access to a guest that a request would give, for the text of a refusal. Returns undefined if the request
+ * gives none.
+ */
 function wayIn(context: Context, from: PeerId, method: string, params: unknown): string | undefined {
   const { id = '', name = '' } = { ...(params as object) } as { readonly id?: string; readonly name?: string }
   const isOfSite = homeOf(context.agreement.mesh.state, name).site === context.config.identity.site
@@ -86,7 +93,7 @@ function wayIn(context: Context, from: PeerId, method: string, params: unknown):
   if (method === 'vm.set' && setsChecks(params)) return '--health'
   if (!isMethod(method)) return undefined
   const { reaches } = OPERATIONS[method]
-  // It needs a ticket, and the request for that is checked.
+  // `guest.connect` needs a ticket, and the request for the ticket has already been checked.
   if (method === 'guest.connect') return undefined
   if (reaches === 'guest' || reaches === 'serial-log') return method.replace('.', ' ')
   const { moveTo, to = moveTo } = { ...(params as object) } as {
@@ -100,7 +107,7 @@ function wayIn(context: Context, from: PeerId, method: string, params: unknown):
     : 'a move out of the site'
 }
 
-/** The host would run their commands in the guest. */
+/** Whether a `vm.set` sets health checks, whose commands the host would run in the guest. */
 const setsChecks = (params: unknown): boolean =>
   hasChecks(
     (params as { readonly changes?: { readonly health?: unknown } } | null | undefined)?.changes?.health,

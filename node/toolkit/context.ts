@@ -1,4 +1,7 @@
-/** What every feature sees of its peer. The context.ts of a feature adds its own parts, and those of the features that it uses. */
+/**
+ * The parts of a peer that every feature can use. The context.ts of a feature adds its own parts, and those of the
+ * features that it uses.
+ */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
@@ -27,7 +30,7 @@ import type { Routine } from '../base/routine.ts'
 import type { Loops } from './loops.ts'
 import type { Bugs } from '../base/events/bugs.ts'
 
-/** What handlers use of signers/border.ts. */
+/** The methods of signers/border.ts that handlers use. */
 type Border = {
   readonly isClosed: boolean
   disowns(peer: PeerId): boolean
@@ -50,7 +53,7 @@ export type Context = {
   readonly secrets: HostSecrets
   readonly jobs: Jobs
   readonly loops: Pick<Loops<never>, 'failures' | 'update' | 'wake'>
-  /** What features remember on this peer (`memory` in feature.ts). */
+  /** The in-memory state of features on this peer (`memory` in feature.ts). */
   readonly memories: Map<unknown, unknown>
   readonly bugs: Bugs
   readonly history: EventHistory
@@ -61,14 +64,17 @@ export type Context = {
   readonly shared: SharedAnswers
   readonly removal: Removal
   readonly succession: BackupGenerations
-  /** At the leader of the mesh's group: where its voters are. */
+  /** Returns the locations of the mesh's voters. Only the leader of the mesh's group knows them. */
   readonly meshVoters: () => VoterPlaces
   readonly startedMs: number
   readonly isStarted: () => boolean
   readonly isReady: () => boolean
 }
 
-/** A handler returns its answer, or a routine that does. A GodwitError that either throws is the answer, too. */
+/**
+ * The handlers of requests, by name. A handler returns its answer, or a routine that produces the answer. A thrown
+ * GodwitError becomes the request's failure.
+ */
 export type HandlersOf<C> = {
   readonly [M in RequestName]?: (context: C, call: CallOf<M>) => Answer<M> | Routine<Answer<M>>
 }

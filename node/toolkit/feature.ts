@@ -9,8 +9,8 @@ export type Feature<C> = {
   readonly handlers: HandlersOf<C>
   readonly loops?: readonly Loop<C>[]
   /**
-   * What becomes of a job that a restart of this peer has interrupted. It is called each second until the job runs again or has ended.
-   * A kind without a row has failed, with the advice of node/rpc/job-kinds.ts.
+   * The handlers for jobs that a restart of this peer has interrupted, by kind. A handler is called each second until
+   * its job runs again or has ended. A job of a kind without a handler fails, with the advice of node/rpc/job-kinds.ts.
    */
   readonly interruptedJobs?: {
     readonly [K in JobKind]?: (context: C, job: Interrupted) => Routine | void
@@ -18,8 +18,8 @@ export type Feature<C> = {
 }
 
 /**
- * State that a feature keeps until its peer stops. It is made at its first use. A variable of a module would not do, because all peers
- * of a simulation share it.
+ * Declares state that a feature keeps until its peer stops, and returns its getter. The state is created at its first
+ * use. A module-level variable would not do, because all peers of a simulation would share it.
  */
 export function memory<T, C extends Pick<Context, 'memories'> = Context>(
   make: (context: C) => T,

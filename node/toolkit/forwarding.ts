@@ -16,26 +16,32 @@ import { findSiteLeader } from './site-leader.ts'
 
 type Named = { readonly name: string }
 
-/** How long `vm start` and `vm stop` wait for the state that they asked for. A command with more time asks again. */
+/**
+ * How long `vm start` and `vm stop` wait for the state that they asked for. A command with a longer timeout repeats its
+ * request.
+ */
 export const SETTLE_MS = 90_000
 
-/** A site with a leader records a VM within this time after the take. */
+/** The wait for an arriving VM. A site with a leader records the VM within this time after its move is committed. */
 const ADOPT_MS = 2_000
 
-/** The handler continues only at the VM's site. */
+/** Forwards the request to the VM's site. The handler continues only at that site. */
 export function* atSite(context: Context, call: Call<Named>): Routine<SiteVm> {
   if (call.found !== undefined) return yield* passToSiteOf(context, call.found, call)
   const { agreement, config } = context
   const found = findVm(context, call.params.name)
   const vm = found.ok ? agreement.site.state.vms[found.value.id] : undefined
   if (vm !== undefined && found.ok && found.value.siteId === config.identity.site) return vm
-  // The old site of a VM that is arriving would send the request back.
+  // Wait for a VM that is arriving here, because its old site would only send the request back.
   const arriving = findArrivingVm(context, call.params.name)
   const arrived = arriving && (yield* poll(ADOPT_MS, () => agreement.site.state.vms[arriving]))
   return arrived || (yield* passToSiteOf(context, must(found), call))
 }
 
-/** The handler continues only at the VM's host. While that is unreachable, this peer records what `vm start` and `vm stop` ask for. */
+/**
+ * Forwards the request to the VM's host, where alone the handler continues. While that host is unreachable, `vm start`
+ * and `vm stop` continue on this peer, which records the requested state.
+ */
 export function* atHost(context: Context, call: Call<Named>, timeoutMs = SETTLE_MS + 5_000): Routine<SiteVm> {
   const { config, ports } = context
   const vm = yield* atSite(context, call)
@@ -52,7 +58,7 @@ function passToSiteOf(context: Context, { host, id, siteId }: FoundVm, call: Cal
   return passTo(context, peer, withParams(call, { name: id }), SETTLE_MS + 5_000)
 }
 
-/** The handler continues only at the leader of this site's group. */
+/** Forwards the request to the leader of this site's group. The handler continues only at the leader. */
 export function* atLeader(context: Context, call: Call): Routine {
   const { agreement, ports } = context
   const leader = yield* findSiteLeader(context)
@@ -60,12 +66,15 @@ export function* atLeader(context: Context, call: Call): Routine {
   const startedMs = ports.clock.nowMs()
   const outcome = yield* attempt(passTo(context, leader, call, PROPOSE_MS))
   if (outcome.ok || outcome.failure.code !== 'PEER_UNREACHABLE') return must(outcome)
-  // The operator's next step is the same as without a leader.
+  // An unreachable leader is reported as NO_LEADER, because the operator's next step is the same.
   const afterMs = Math.round(ports.clock.nowMs() - startedMs)
   refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs })
 }
 
-/** `atLeader` for a command that the leader commits: a leader that falls silent may have done so. */
+/**
+ * Works like `atLeader`, for a command that the leader commits. A leader that falls silent may have committed the
+ * command, so the failure is then OUTCOME_UNKNOWN.
+ */
 export function* committedAtLeader(context: Context, call: Call): Routine {
   const leader = yield* findSiteLeader(context)
   if (leader === undefined) return
@@ -79,7 +88,10 @@ export function* committedAtLeader(context: Context, call: Call): Routine {
   refuse({ code: 'OUTCOME_UNKNOWN', group: context.agreement.siteGroup, why: 'its leader did not answer' })
 }
 
-/** Ends the handler with the answer of another peer. Its failure is thrown like any other. */
+/**
+ * Forwards the request, and ends the handler with the other peer's answer. That peer's failure is thrown like a local
+ * failure.
+ */
 export function* passTo({ rpc }: Context, peer: PeerId, call: Call, timeoutMs?: number): Routine<never> {
   return answerWith(yield* waitFor((done) => rpc.forward(peer, call, done, timeoutMs)))
 }
@@ -89,7 +101,7 @@ export const withParams = <P>(call: Call<P>, changed: Partial<NoInfer<P>>): Call
   params: { ...call.params, ...changed },
 })
 
-/** Unwinds a handler up to `answerOf`. */
+/** The exception that carries another peer's answer out of a handler, up to `answerOf`. */
 class Answered extends Error {
   answer: unknown
 }
@@ -98,7 +110,7 @@ export function answerWith(answer: unknown): never {
   throw Object.assign(new Answered('a request was passed on outside its handler'), { answer })
 }
 
-/** The result of a routine that may pass its request on, whichever peer has answered. */
+/** Runs a routine that may forward its request, and returns the answer, whichever peer has given it. */
 export function* answerOf<T>(routine: Routine<T>): Routine<T> {
   try {
     return yield* routine

@@ -1,17 +1,23 @@
-/** A quiet site publishes no load. It is asked for it while an operator lists peers, links or its protected VMs, or has the page open. */
+/**
+ * Fetches load figures from idle sites, which do not publish them. This happens only while an operator lists peers,
+ * links or protected VMs, or has the status page open.
+ */
 import { DIGEST_MS, LOAD_METERED_MS, PEERS_KEPT_MAX, STALE_MS } from '../../protocols/limits.ts'
 import { parallel, type Routine, spawn, suspend, within } from '../base/routine.ts'
 import { meteredSites } from '../state/mesh-index.ts'
 import type { Context } from './context.ts'
 import { memory } from './feature.ts'
 
-/** A dial and a request over 200 ms. What comes later shows in the next list. */
+/**
+ * The longest wait for fresh load: enough for a dial and a request with a round trip of 200 ms. A later answer shows in
+ * the next list.
+ */
 const WAIT_MS = 1_500
 
 /** The sites whose answers are awaited. */
 const askingOf = memory(() => new Set<string>())
 
-/** Ends when the sites whose load is older than STALE_MS have answered, or after WAIT_MS. */
+/** Asks sites for their current load. Waits, for at most WAIT_MS, only for the sites whose load is older than STALE_MS. */
 export function* refreshLoad(context: Context, sites: readonly string[]): Routine {
   const { agreement, config, observation } = context
   const metered = meteredSites(agreement.mesh.state.peers)
@@ -38,7 +44,10 @@ export function* refreshLoad(context: Context, sites: readonly string[]): Routin
   )
 }
 
-/** The time of a VM's newest replica is a measurement, too. */
+/**
+ * Refreshes the digests of the sites that have replicated VMs. Like load, the time of a VM's newest replica is not
+ * published by an idle site.
+ */
 export function refreshReplicas(context: Context): Routine {
   const hasReplicas = (site: string): boolean =>
     context.observation.digest(site)?.digest.vms.some(({ safeAt }) => safeAt !== undefined) === true

@@ -1,8 +1,8 @@
 /**
- * Makes the commands in an answer mean the same on this peer as at the site that wrote them with bare names. The operator's peer does
- * this, so it also holds for the texts of older peers.
+ * Adds site names to the commands that an answer suggests, so that they mean the same on this peer as at the site that
+ * wrote them. The operator's peer does this, so it also works for the texts of older peers.
  *
- * Invariant: only advice changes, never what an operator or a guest has written.
+ * Invariant: only advice changes, never text that an operator or a guest has written.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -12,12 +12,12 @@ import type { JobView } from '../rpc/views.ts'
 import type { Context } from './context.ts'
 import { findPeer, reportedVms } from './lookup.ts'
 
-/** What a text is about. Its site may not have reported that name yet. */
+/** The site and name of the object that a text is about. The site may not have reported that name yet. */
 type Subject = { readonly site: string; readonly name?: string | undefined }
 type Fields = Readonly<Record<string, unknown>>
 
 const ADVICE = new Set(['why', 'error', 'next', 'check', 'warning', 'warnings'])
-/** The fields with advice, and those with nested views that have more. */
+/** The fields that contain advice, and the fields whose nested views may contain advice. */
 const VISITED = new Set([
   ...ADVICE,
   'vm',
@@ -30,10 +30,14 @@ const VISITED = new Set([
   'deviceFault',
   'unprotected',
 ])
-/** A move that fails with one of these has left the VM at its destination. */
+/** A move that fails with one of these codes has left the VM at its destination. */
 const AFTER_TAKE = new Set(['MOVED_NOT_RUNNING', 'MOVED_WITHOUT_MEMORY', 'CHECK_UNFINISHED'])
 
-/** @param about For a failure, and for an answer that names no site itself. */
+/**
+ * Adds sites to the ambiguous names in the commands that an outcome suggests.
+ *
+ * @param about The subject of a failure, or of an answer that names no site itself.
+ */
 export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: Subject): Outcome<T> {
   const { siteName } = context.config.identity
   let byName: Map<string, FoundVm[]> | undefined
@@ -55,7 +59,7 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
     if (Array.isArray(value)) return value.map((each) => visit(each, outer, isAdvice))
     if (typeof value !== 'object' || value === null) return value
     let view = value as Fields
-    // The site in a failure may be a destination.
+    // A failure's own `site` is not taken as the subject, because it may be the destination of a move.
     const subject = (outcome.ok ? subjectOf(context, view) : undefined) ?? outer
     for (const key of VISITED) {
       const field = visit(view[key], subject, ADVICE.has(key))
@@ -66,7 +70,7 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
   if (outcome.ok) return ok(visit(outcome.value, about, false) as T)
   if (about === undefined) return outcome
   const failure = visit(outcome.failure, about, false) as Failure
-  // The rules of errors make their commands from this field.
+  // The suggested commands of errors are built from the field `vm`, so that field gets the site too.
   if ('vm' in failure && typeof failure.vm === 'string' && sitesFor(about)('vm', failure.vm) !== undefined)
     return failed({ ...failure, vm: `${about.site}/${failure.vm}` })
   return failed(failure)
@@ -82,7 +86,7 @@ function subjectOf(context: Context, view: Fields): Subject | undefined {
 
 function siteOfSubject(context: Context, job: JobView): string | undefined {
   const { code, error, kind, next, peer, result, site, toSite } = job
-  // Any site may work on the backups of a VM.
+  // Any site may work on a VM's backups, so the job's own site need not be the VM's.
   if (kind.startsWith('backup') || kind === 'drill') return result['vmSite']
   const isNotBack = code === 'CHECK_FAILED' && next?.startsWith('godwit vm move ') === true
   if (AFTER_TAKE.has(code) || isNotBack) return toSite

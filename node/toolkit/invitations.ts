@@ -1,6 +1,7 @@
 /**
- * A move outlasts its command, and meets several hosts. So a site that names signers, or at which the source has no role, records in its
- * own log which VM may arrive, when somebody with the right asks for that. The arrival uses the invitation up (node/features/moves/host/invited.ts).
+ * Invitations permit a VM's move in advance, because a move outlasts its command and involves several hosts. They are
+ * needed at a site that names signers, or at which the source has no role. On an authorized request, such a site
+ * records in its own log which VM may arrive. The arrival uses the invitation up (node/features/moves/host/invited.ts).
  */
 import type { VmId } from '../../protocols/ids.ts'
 import { INVITATION_MS, PROPOSE_MS } from '../../protocols/limits.ts'
@@ -22,14 +23,14 @@ type Inviter = {
   readonly ports: Pick<Context['ports'], 'clock'>
 }
 
-/** `id`: of a VM, or of a peer that joins the site. */
+/** Records an invitation in the site's log. `id` is the id of a VM, or of a peer that joins the site. */
 export function* invite(inviter: Inviter, id: string, checks?: Checks): Routine {
   const nowMs = Math.floor(inviter.ports.clock.wallMs())
   const terms = { untilMs: nowMs + INVITATION_MS, ...(checks && { checks: digestOf(checks) }) }
   yield* proposeSite(inviter, { kind: 'invite', id, nowMs, ...terms })
 }
 
-/** Also one that is used. */
+/** Returns the VM's unexpired invitation, even if it has been used. */
 export function invitationOf({ agreement, ports }: Context, vm: VmId) {
   const found = agreement.site.state.invitations?.[vm]
   return found !== undefined && ports.clock.wallMs() <= found.untilMs ? found : undefined
@@ -46,7 +47,10 @@ export function isHere(context: Context, typed = 'auto'): boolean {
   return typed !== 'auto' && target.ok && target.value.site === context.config.identity.site
 }
 
-/** Where `vm move` was typed: a site that fetches a VM needs no signature, and lends its role at the destination to a source without one. */
+/**
+ * Gets a move's invitation at the peer where `vm move` was typed. A site that moves a VM to itself needs no signature.
+ * If the source has no role at the destination, this site uses its own role there to get the invitation.
+ */
 export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routine {
   const { agreement, border, config } = context
   const { checks, name, to } = call.params
@@ -67,7 +71,10 @@ const askPermit = (context: Context, site: string, question: Params<'move.permit
 export const needsInvitation = ({ agreement: { mesh } }: Context, from: string, to: string): boolean =>
   from !== to && (namesSigners(mesh.state, to) || !hasRole(mesh.state, from, 'operator', to))
 
-/** At the source, while the command still waits and can sign. */
+/**
+ * Gets the invitations for a move and for its possible return. It runs at the source while the operator's command is
+ * still waiting, and so can sign.
+ */
 export function* permitMove(
   context: Context,
   { id: vm, name }: SiteVm,
@@ -83,7 +90,10 @@ export function* permitMove(
   if (mayReturn) yield* invite(context, vm)
 }
 
-/** `site recover`: the other way round, the mesh's log records that the VMs of a lost site may leave it. */
+/**
+ * Records in the mesh's log, for `site recover`, that the VMs of a lost site with signers may leave it. This is the
+ * reverse of an invitation.
+ */
 export function* giveUpSite(context: Context, site: string): Routine {
   const { agreement, config, ports } = context
   if (!namesSigners(agreement.mesh.state, site)) return

@@ -7,7 +7,7 @@ import { isLimited } from '../state/site-rights.ts'
 import { isResting } from '../state/sleep.ts'
 import type { Context } from './context.ts'
 
-/** Undefined where no copies of journals are kept, as in the simulator. */
+/** Creates the component that exchanges journal copies. Returns undefined where no copies are kept, as in the simulator. */
 export function copyingOf(context: Context): JournalCopying | undefined {
   const { agreement, config, history, ports } = context
   const { peer, site } = config.identity
@@ -33,7 +33,10 @@ export function copyingOf(context: Context): JournalCopying | undefined {
   )
 }
 
-/** The reachable peers of which one keeps each journal of a site outside it: metered ones only if there are no others. */
+/**
+ * Returns the reachable peers of other sites that may store copies of a site's journals; each journal goes to one of
+ * them. Metered peers are returned only if there are no others.
+ */
 export function farHoldersOf(
   { agreement, observation }: Pick<Context, 'agreement' | 'observation'>,
   site: string,

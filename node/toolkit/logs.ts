@@ -11,9 +11,12 @@ import { askHere } from './ask.ts'
 type Writer<K extends keyof Agreement> = { readonly agreement: Pick<Agreement, K> }
 type Reader = Writer<GroupName> & { readonly rpc: Rpc }
 
-/** The entries that this peer lacks, over a slow link. */
+/** The time allowed for receiving the entries that this peer lacks, over a slow link. */
 const CATCH_UP_MS = 6_000
-/** One of several concurrent changes succeeds in each round, so this many can run at once. */
+/**
+ * The most attempts of a compare-and-set. One of several concurrent changes succeeds in each round, so this many
+ * changes can run at once.
+ */
 const ATTEMPTS = 8
 
 export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteCommand): Routine<unknown> =>
@@ -22,7 +25,7 @@ export const proposeSite = ({ agreement }: Writer<'proposeSite'>, command: SiteC
 export const proposeMesh = ({ agreement }: Writer<'proposeMesh'>, command: MeshCommand): Routine<unknown> =>
   waitFor((done) => agreement.proposeMesh(command, done))
 
-/** Ends once this peer's copy has everything that was committed before the call. */
+/** Waits until this peer has applied every entry that the group had committed before the call. */
 export function* catchUp(reader: Reader, which: GroupName): Routine {
   const group = reader.agreement[which]
   const { index } = yield* askHere(reader, 'raft.read', { group: group.name })
@@ -30,18 +33,24 @@ export function* catchUp(reader: Reader, which: GroupName): Routine {
   if (!isCurrent) refuse({ code: 'TIMEOUT', what: `catching up with ${group.name}`, afterMs: CATCH_UP_MS })
 }
 
-/** Never fails: without a leader the caller continues with the present copy. */
+/** Catches up with the groups, but never fails. Without a leader, the caller continues with this peer's present state. */
 export function* tryToCatchUp(reader: Reader, ...groups: readonly GroupName[]): Routine {
   for (const group of groups) yield* attempt(catchUp(reader, group))
 }
 
-/** What this peer's copy of the mesh's log lacks may have been created a moment ago. */
+/**
+ * Looks something up in the mesh's state, and catches up before giving up, because the item may have been created a
+ * moment ago.
+ */
 export function* findCurrent<T>(reader: Reader, look: () => Outcome<T>): Routine<T> {
   if (!look().ok) yield* tryToCatchUp(reader, 'mesh')
   return must(look())
 }
 
-/** Runs `change`, which reads and proposes, again while the log refuses it as outdated (node/state/basis.ts). */
+/**
+ * Runs `change`, which reads the state and proposes a command, and retries it while the log refuses the command as
+ * outdated (node/state/basis.ts).
+ */
 export function* retryOutdated<T>(change: () => Routine<T>): Routine<T> {
   for (let attempts = 1; ; attempts++) {
     const outcome = yield* attempt(change())

@@ -1,4 +1,7 @@
-/** Jobs in the store. No decision about a VM depends on them, so a damaged record is deleted, and the seal does not cover them. */
+/**
+ * The records of jobs in the peer's store. No decision about a VM depends on them, so a damaged record is deleted, and
+ * the store's integrity seal does not cover them.
+ */
 import { codec } from '../../../protocols/codec.ts'
 import { optional, record, text } from '../../../protocols/shape.ts'
 import { JOB_RECORD_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -9,14 +12,14 @@ import type { JobView } from '../../rpc/views.ts'
 
 export type JobRecord = {
   readonly view: JobView
-  /** What was asked for, in the form of its kind: with it the job goes on after a restart. */
+  /** The job's parameters, in a form that depends on its kind. The job is resumed from them after a restart. */
   order: unknown
 }
 
-/** Of an error or a result. A record has about ten such texts. */
+/** The length limit of an error or a result in a record. A record has about ten such texts. */
 const TEXT_MAX = 1_000
 
-/** `job/<id>`. Both fields are JSON. */
+/** The record under the key `job/<id>`. Both fields are JSON. */
 const jobRecord = codec(
   'job',
   record({ view: text(JOB_RECORD_BYTES_MAX), order: optional(text(JOB_RECORD_BYTES_MAX)) }),
@@ -32,7 +35,7 @@ export function jobOp({ order, view }: JobRecord): Op {
   return { kind: 'put', key: at, value: withSum(at, value) }
 }
 
-/** By id, so the oldest first; undefined for a damaged one. */
+/** Returns the stored jobs ordered by id, so the oldest first. A damaged record is returned as undefined. */
 export const jobsIn = (store: Pick<Store, 'recovered'>): [id: string, JobRecord | undefined][] =>
   store.recovered(key('job')).map(([at, value]) => {
     const id = at.slice(key('job').length)
@@ -41,7 +44,7 @@ export const jobsIn = (store: Pick<Store, 'recovered'>): [id: string, JobRecord 
     return [id, { view: JSON.parse(view) as JobView, order: order && (JSON.parse(order) as unknown) }]
   })
 
-/** JSON in which no text is longer than `lengthMax`, and no list longer than 8. */
+/** Returns a value as JSON, with each string cut to `lengthMax` characters and each list to 8 items. */
 export const clippedJson = (value: unknown, lengthMax: number): string =>
   JSON.stringify(value, (_, each: unknown) =>
     typeof each === 'string' ? each.slice(0, lengthMax) : Array.isArray(each) ? each.slice(0, 8) : each,

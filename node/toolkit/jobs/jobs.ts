@@ -6,8 +6,8 @@
  *     restart ▼   │                      │
  *           interrupted ─────────────────┘       node/features/peer-loops.ts decides which
  *
- * A record is synced before the job's id is answered and at its end, and written when its phase changes. A job does not depend on its
- * record: on a full disk it runs on, and the write is repeated.
+ * A record is synced before the job's id is returned and at the job's end, and written when the job's phase changes. A
+ * job does not depend on its record: on a full disk it runs on, and the write is repeated.
  */
 import type { Events } from '../../base/events/event-log.ts'
 import type { Clock, Timer } from '../../../protocols/clock.ts'
@@ -23,7 +23,7 @@ import type { JobStep, JobView } from '../../rpc/views.ts'
 import { compare } from '../../base/collections.ts'
 import { Bugs } from '../../base/events/bugs.ts'
 
-/** What a job reports of itself. Its end and its pace are set here. */
+/** The fields that a job reports as its progress. The class Jobs sets its end, rate and remaining time. */
 export type Figures = Partial<
   Omit<JobView, keyof End | keyof Begun | 'endedAt' | 'bytesPerSecond' | 'etaSeconds'>
 >
@@ -32,24 +32,24 @@ type Begun = Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'startedAt'>
 type Job = JobRecord & {
   readonly cancel: (() => void) | undefined
   readonly pace: Pace
-  /** The phase in which a restart has interrupted it, until it goes on or ends. */
+  /** The phase in which a restart has interrupted the job. It is cleared when the job resumes or ends. */
   interruptedIn: string | undefined
 }
 
 export type Interrupted = Readonly<JobRecord> & { readonly phase: string }
 
-/** How a job has ended, as its view says it. */
+/** The fields of a job's view that say how it has ended. */
 export type End = Pick<JobView, 'state' | 'code' | 'error' | 'next'>
 
 type Ports = { readonly clock: Clock; readonly store: Store; readonly events: Events }
 
-/** Until a failed write is repeated. An operator needs longer to make room. */
+/** The delay before a failed write is retried. An operator needs longer than this to free disk space. */
 const REWRITE_MS = 30_000
 
-/** Phases that `end` reports, with what it took. */
+/** The final phases. They get no `move-phase` event, because `end` reports them with the job's duration and bytes. */
 const ENDS: ReadonlySet<string> = new Set(['done', 'cancelled', 'failed'])
 
-/** A running job without figures. */
+/** Returns the view of a running job that has made no progress yet. */
 export const newJob = (begun: Begun & { phase: string }): JobView => ({
   id: begun.id,
   kind: begun.kind,
@@ -96,7 +96,7 @@ export class Jobs {
   readonly #bugs: Bugs
   readonly #tasks: Tasks
   readonly #jobs = new Map<string, Job>()
-  /** Ids whose record the next write puts or deletes. */
+  /** The ids of the jobs whose records the next write must store or delete. */
   readonly #unwritten = new Set<string>()
   #rewrite: Timer | undefined
 
@@ -118,12 +118,12 @@ export class Jobs {
     }
   }
 
-  /** Jobs that end because this peer stops are interrupted, not over. */
+  /** Stops recording. Jobs that end afterwards, because this peer stops, count as interrupted and not as finished. */
   stop(): void {
     this.#tasks.stop()
   }
 
-  /** An interrupted job goes on under its id, with its counts. */
+  /** Registers a running job. An interrupted job with the same id resumes with its byte counts. */
   begin(id: string, kind: JobView['kind'], subject: string, cancel?: () => void): void {
     const old = this.#jobs.get(id)
     const now = new Date(this.#ports.clock.wallMs()).toISOString()
@@ -133,12 +133,15 @@ export class Jobs {
     this.#jobs.set(id, { view, order: old?.order, cancel, pace: new Pace(), interruptedIn: undefined })
   }
 
-  /** `done` when the id of a job that has begun may be answered. */
+  /**
+   * Writes the record of a new job to disk. The caller returns the job's id only after `done`, so that the job can be
+   * found after a restart.
+   */
   accept(id: string, order: unknown, done: () => void): void {
     const job = this.#jobs.get(id)
     if (job?.view.state === 'running') {
       job.order = order
-      // Its id may be another peer's, and older.
+      // The start time is not taken from the job's id, which another peer may have made earlier.
       job.view.startedAt = new Date(this.#ports.clock.wallMs()).toISOString()
     }
     this.#write([id], true, done)
@@ -154,7 +157,7 @@ export class Jobs {
       this.#ports.events.record('move-phase', { job: id, name, phase: next })
     const doneBytes = Math.max(view.doneBytes, figures.doneBytes ?? 0)
     const knownBytes = Math.max(view.totalBytes, figures.totalBytes ?? 0)
-    // 0: not known, as for an image that arrives through a pipe.
+    // A total of 0 means unknown, as for an image that arrives through a pipe.
     const totalBytes = knownBytes === 0 ? 0 : Math.max(knownBytes, doneBytes)
     const step = stepOf(view, figures)
     const wireBytes = Math.max(view.wireBytes, figures.wireBytes ?? 0)
@@ -163,7 +166,10 @@ export class Jobs {
     if (next !== phase) this.#write([id], false)
   }
 
-  /** For the name of the site whose budget the job waits for; empty when it goes on. */
+  /**
+   * Returns a callback that takes the name of the site for whose traffic budget the job waits, or an empty string when
+   * the job continues.
+   */
   onWait(id: string): (site: string) => void {
     return (site) => {
       const view = this.#jobs.get(id)?.view
@@ -174,7 +180,7 @@ export class Jobs {
 
   end(id: string, failure: Failure | undefined, figures: Figures = {}): void {
     const view = this.#jobs.get(id)?.view
-    // An adapter has caught this bug, and made a failure of it.
+    // INTERNAL means that an adapter has caught a bug and turned it into a failure, so the bug is reported here.
     if (failure?.code === 'INTERNAL' && view?.state === 'running') this.#bugs.report(view.kind, failure.why)
     this.endAs(id, endOf(failure), figures)
   }
@@ -193,7 +199,7 @@ export class Jobs {
     recordEnd(events, this.#viewOf(job))
   }
 
-  /** False if the job cannot be cancelled. It ends once its changes are undone. */
+  /** Asks a job to cancel, and returns false if it cannot be cancelled. The job ends once its changes are undone. */
   cancel(id: string): boolean {
     const job = this.#jobs.get(id)
     if (job?.interruptedIn !== undefined) {
@@ -216,17 +222,17 @@ export class Jobs {
     return job && !isExpired(job.view, this.#ports.clock.wallMs()) ? this.#viewOf(job) : undefined
   }
 
-  /** Newest first. */
+  /** Returns the jobs, the newest first. */
   list(): JobView[] {
     return [...this.#jobs.keys()].flatMap((id) => this.get(id) ?? []).toReversed()
   }
 
-  /** The pace is computed when it is read, because a transfer that stalls reports nothing. */
+  /** Returns a job's view. Its rate is computed at each read, because a stalled transfer reports nothing. */
   #viewOf({ pace, view }: Job): JobView {
     return Object.assign(view, pace.at(this.#ports.clock.nowMs()))
   }
 
-  /** @returns The ids of the jobs that are too old, or too many. */
+  /** Forgets the ended jobs that have expired or exceed JOBS_KEPT, and returns their ids. */
   #forgetOld(): string[] {
     const wallMs = this.#ports.clock.wallMs()
     const old = [...this.#jobs.values()]
@@ -267,7 +273,7 @@ export function recordEnd(events: Events, view: JobView): void {
   events.record(state === 'failed' ? 'job-failed' : 'job-ended', ended)
 }
 
-/** A job that names no steps has one for each phase in which it counts bytes. */
+/** Returns the job's current step. A job that reports no steps gets one step for each phase in which it counts bytes. */
 function stepOf(view: JobView, figures: Figures): JobStep | null {
   const { step, phase = view.phase, doneBytes, totalBytes = 0 } = figures
   if (step !== undefined) return step

@@ -5,7 +5,7 @@ import type { Context } from '../context.ts'
 import { splitName } from '../lookup.ts'
 import { showSleepJobs } from './sleep-view.ts'
 
-/** The jobs of this peer that a name means. */
+/** Returns this peer's jobs that a name refers to: by id, or else the running jobs with that subject. */
 export function jobsNamed(context: Context, name: string): JobView[] {
   const all = [...context.jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
   const { name: typed, site } = splitName(name)
@@ -15,7 +15,10 @@ export function jobsNamed(context: Context, name: string): JobView[] {
     : all.filter((job) => job.state === 'running' && job.subject === typed && isOfSite(context, job, site))
 }
 
-/** Whether the job's VM is of this site, if one is named. The site in the name of an image tells only where that comes from. */
+/**
+ * Whether the job's VM belongs to `site`, if a site is given. Image jobs always match, because the site in an image's
+ * name tells only where the image comes from.
+ */
 export function isOfSite({ config }: Context, job: JobView, site: string | undefined): boolean {
   if (site === undefined || job.kind.startsWith('image-')) return true
   return site === job.toSite || site === (job.result['vmSite'] ?? job.site ?? config.identity.siteName)

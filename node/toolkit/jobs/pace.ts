@@ -1,17 +1,26 @@
-/** The rate of a job's step, and the time that the rest of it takes. Each step is measured anew, because its bytes are of another kind. */
+/**
+ * Computes the rate of a job's step, and its remaining time. Each step is measured separately, because different steps
+ * count different kinds of bytes.
+ */
 import type { JobStep, JobView } from '../../rpc/views.ts'
 
-/** Blocks arrive in batches that are seconds apart, so the rate is a mean over several. */
+/**
+ * The period over which the rate is averaged. Blocks arrive in batches that are seconds apart, so it must span several
+ * batches.
+ */
 const WINDOW_MS = 30_000
 const SAMPLE_MS = 500
-/** After this long without a byte the mean says nothing of what is to come: it would only predict ever later ends. */
+/** After this long without a byte, the rate is reported as unknown. The mean would only predict ever later ends. */
 const STALLED_MS = 10_000
 
 const UNKNOWN = { bytesPerSecond: 0, etaSeconds: null }
 
 export class Pace {
   #step: JobStep | null = null
-  /** The first one is no rise, so what was there before the step does not count. */
+  /**
+   * The samples of the step's byte count. The first sample is the baseline, so bytes that were there before the step do
+   * not count.
+   */
   #samples: { readonly atMs: number; readonly bytes: number }[] = []
   #risenMs = 0
 
@@ -21,7 +30,7 @@ export class Pace {
     if (step === null) return
     if (step.name !== last?.name || step.round !== last.round || step.disk !== last.disk) this.#samples = []
     else if (step.doneBytes > last.doneBytes) {
-      // The time of a stall does not count either, once it is over.
+      // After a long stall, the measurement starts again, so that the stall does not lower the rate.
       if (nowMs - this.#risenMs > WINDOW_MS) this.#samples = []
       this.#risenMs = nowMs
     }

@@ -8,7 +8,7 @@ import type { Context } from '../context.ts'
 import { type End, endOf, isExpired, newJob } from './jobs.ts'
 import { canAsk, nameOfPeer, uniqueNameOf } from '../lookup.ts'
 
-/** The plans of this peer's site, as its copy of the log has them. */
+/** Returns the plans of this peer's site as jobs, from this peer's copy of the site's log. */
 export function showPlans(context: Context): JobView[] {
   const { agreement, config, ports } = context
   const { leader, state } = agreement.site
@@ -26,7 +26,7 @@ export function showPlans(context: Context): JobView[] {
     .filter((view) => !isExpired(view, ports.clock.wallMs()))
 }
 
-/** `peer`: the name of the one that carries it out. */
+/** Returns a plan as a job. `peer` is the name of the peer that carries the plan out. */
 export function planView(plan: Plan, peer: string): JobView & { steps: PlanStepView[] } {
   const { endedMs, id, isCancelled, kind, steps, subject } = plan
   const phase = isCancelled ? 'cancelling' : 'running'
@@ -49,7 +49,7 @@ function endOfPlan({ id, isCancelled, steps }: Plan): End {
   const { code = '', error = '' } = first
   const names = left.map(({ name }) => name)
   const failure: Failure = { code: 'STEPS_FAILED', job: id, names, steps: steps.length, why: error }
-  // That code means that a part has succeeded.
+  // STEPS_FAILED means that some steps have succeeded. If none has, the job gets the first step's code instead.
   return { ...endOf(failure), ...(left.length === steps.length && { code }) }
 }
 

@@ -1,4 +1,4 @@
-/** Follows a job of another peer that does a part of a job of this one. */
+/** Follows a job of another peer that does a part of one of this peer's jobs. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, spawn } from '../../base/routine.ts'
@@ -7,10 +7,14 @@ import type { Context } from '../context.ts'
 import type { Job, JobResult } from './runner.ts'
 
 const LOOK_MS = 250
-/** A peer that reports nothing of its job for this long is given up. */
+/** The wait fails if the other peer reports nothing about its job for this long. */
 const SILENT_MS = 60_000
 
-/** Cancels it when `job` is cancelled. @param name Its id. */
+/**
+ * Waits for the result of another peer's job, and cancels that job when the local `job` is cancelled.
+ *
+ * @param name The id of the other peer's job.
+ */
 export function* awaitJob(context: Context, job: Job, peer: PeerId, name: string): Routine<JobResult> {
   const { clock } = context.ports
   let heardMs = clock.nowMs()

@@ -1,4 +1,7 @@
-/** Runs a routine as a job: the runner owns its id, its record, its cancellation and its clean-up. Moves keep their state machines. */
+/**
+ * Runs a routine as a job: the runner owns its id, its record, its cancellation and its clean-up. Moves do not use it,
+ * because they have their own state machines.
+ */
 import { newUlid } from '../../../protocols/ids.ts'
 import { type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { type Routine, routineOf, Runner, suspend } from '../../base/routine.ts'
@@ -9,16 +12,23 @@ import { endOf, type Figures, type Interrupted } from './jobs.ts'
 
 export type JobResult = JobView['result']
 
-/** It may return a routine, which goes on after the job has ended. */
+/** A cleanup function of a job. It may return a routine, which runs after the job has ended. */
 type Release = (outcome: Outcome<JobResult>) => unknown
 
 export type Job = {
   readonly id: string
-  /** Aborted by `job cancel`. It takes effect at `cancellable` and at `endIfCancelled`. */
+  /** The signal that `job cancel` aborts. It takes effect at `cancellable` and at `endIfCancelled`. */
   readonly signal: AbortSignal
-  /** @param what As in "the restore of web was cancelled". */
+  /**
+   * Throws CANCELLED if the job has been cancelled.
+   *
+   * @param what The subject of the message, as in "the restore of web was cancelled".
+   */
   readonly endIfCancelled: (what: string) => void
-  /** For what one step takes and later steps need, such as the use of an image. `release` is called however the job ends. */
+  /**
+   * Registers the release of a resource that later steps still need, such as a reference to an image. `release` is
+   * called however the job ends.
+   */
   readonly atEnd: (release: Release) => void
   readonly phase: (phase: string) => void
   readonly progress: (figures: Figures) => void
@@ -26,12 +36,18 @@ export type Job = {
   readonly onWait: (site: string) => void
 }
 
-/** `order` is stored with the job, for its feature to resume it after a restart (`interruptedJobs` in ../feature.ts). */
+/**
+ * The description of a job. `order` is stored with the job, so that its feature can resume the job after a restart
+ * (`interruptedJobs` in ../feature.ts).
+ */
 type Terms = { readonly kind: JobKind; readonly subject: string; readonly order?: unknown }
 type Work = (job: Job) => Routine<JobResult> | JobResult
 type Peer = Pick<Context, 'bugs' | 'jobs' | 'ports'>
 
-/** Returns the id of a new job once that is on disk. The work begins then, and does not depend on the caller. */
+/**
+ * Starts a job, and returns its id once its record is on disk. The work begins then, and runs independently of the
+ * caller.
+ */
 export function startJob(peer: Peer, terms: Terms, work: Work): Routine<{ job: string }> {
   return suspend((resume) => {
     const id = newUlid(peer.ports.clock.wallMs(), peer.ports.dice)
@@ -80,7 +96,7 @@ function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms
       if (outcome.ok) jobs.end(id, undefined, { result: outcome.value })
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
       else jobs.end(id, outcome.failure)
-      // A bug in one release must neither end the peer nor skip the others.
+      // Each release runs as its own routine, so that a bug in one neither ends the peer nor skips the other releases.
       for (const release of releases) runner.run(routineOf(release, outcome))
     })
 }
