@@ -41,7 +41,7 @@ export const REPLICAS = {
 
 export const REPLICA_QUESTIONS = {
   /**
-   * Asks for proofs of images. A host sends it after fetching a recovery point of a limited site
+   * Asks a peer of a limited site to prove that it has the images of a recovery point that it has offered
    * (node/features/points/proofs.ts).
    */
   'point.prove': {
