@@ -8,14 +8,16 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { ProcessUsage } from '../base/processes.ts'
 import type { VmSpec } from '../vm/spec.ts'
 
-/** `held`: it has a guest's memory, and its CPUs do not run (guest-transfer.ts). */
+/** The state of a machine. A `held` machine has a moving guest's memory, but its CPUs do not run (guest-transfer.ts). */
 type MachineState = 'running' | 'paused' | 'held'
 
 /** Pauses that a guest keeps when it moves. `operator`: an operator has run `vm pause`. `asleep`: the guest has suspended itself. */
 export type KeptPause = 'operator' | 'asleep'
 
-/** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. `fenced`: its lease
- * has ended (pairing.ts). */
+/**
+ * Why a guest is paused. This peer resumes a `disk-full` guest once the disk has space again. `fenced` means that the
+ * guest's lease has ended (pairing.ts).
+ */
 export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed' | 'fenced' | 'watchdog'
 
 /** A guest that runs or is paused on this host. */
@@ -23,17 +25,20 @@ export type Machine = {
   readonly vm: VmId
   readonly epoch: Epoch
   readonly state: MachineState
-  /** Why it is paused. A guest that is held at the source of its move keeps the reason that it had before. */
+  /** Why the guest is paused. A guest that is held at the source of its move keeps the reason that it had before. */
   readonly paused?: PauseReason
-  /** The attempt with which a held guest came; absent where it ran before. */
+  /** The id of the move attempt with which a held guest has arrived. Absent on the host where the guest ran before. */
   readonly arrived?: string
-  /** `inspect` found it in the pause of a move that an earlier process of this peer began, and has let it run on. */
+  /** Set if `inspect` found the guest paused by a move that an earlier process of this peer began, and has resumed it. */
   readonly wasStopped?: true
   /** The guest's process on this host. */
   readonly pid?: number
-  /** As stored, with which it was started: it names the guest's driver. Missing if an older version started it. */
+  /**
+   * The stored spec with which the guest was started, which also names its driver. Absent if an older release started
+   * the guest.
+   */
   readonly spec?: string
-  /** Why its process has the rights of root; missing when it has not. */
+  /** Why the guest's process runs as root. Absent if it does not. */
   readonly whyRoot?: string
 }
 
@@ -44,9 +49,9 @@ export type MachineConfig<Handle = unknown> = {
   readonly spec: VmSpec
   /** What `Disks.prepare` returned, by slot (node/vm/disk-slots.ts). */
   readonly disks: readonly Handle[]
-  /** As in the VM's record. */
+  /** The id from the VM's record that changes whenever its disks are restored to a recovery point. */
   readonly restoredBy?: string | undefined
-  /** Of a guest that comes with its memory: as its engine names them. */
+  /** For a guest that arrives with its memory, the features of its NICs, as its `Engine` lists them. */
   readonly cards?: readonly string[] | undefined
 }
 
@@ -57,17 +62,17 @@ export type MachineEvent =
       readonly vm: VmId
       readonly epoch: Epoch
       readonly why: 'shutdown' | 'killed' | 'crashed'
-      /** For people: `its command ended with status 3`. */
+      /** A description for the operator, such as `its command ended with status 3`. */
       readonly detail?: string
     }
-  /** The guest was paused, or goes on. */
+  /** The guest was paused or resumed. */
   | { readonly kind: 'changed'; readonly machine: Machine }
-  /** A guest that this process has not started, and that `inspect` has not returned. */
+  /** The driver has discovered a guest that this process has not started, and that `inspect` has not returned. */
   | { readonly kind: 'found'; readonly machine: Machine }
   /** `inspect` cannot tell whether the VM has a guest, or cannot take charge of it. */
   | { readonly kind: 'unknown'; readonly vm: VmId; readonly why: string }
 
-/** The accelerator while the probe still runs. */
+/** The value of `accelerator` while the probe for KVM is still running. */
 export const PROBING = 'probing'
 
 export type Guests<Handle = unknown> = {
@@ -79,33 +84,44 @@ export type Guests<Handle = unknown> = {
   /** Whether guests are emulated, or cannot run at all, although no operator has configured that. */
   readonly lacksKvm?: boolean
   /**
-   * Guests that run or are paused, also those that an earlier process of this peer started. A failure means that they are not known.
-   * Where that is so for single VMs, it sends `unknown` for each of them before `done`.
+   * Lists the guests that run or are paused, including those that an earlier process of this peer started. A failure
+   * means that the guests are unknown. If only some VMs are unknown, the driver sends the event `unknown` for each of
+   * them before `done`.
    */
   inspect(done: Done<Machine[]>): void
-  /** Of a driver that may lose sight of a guest at any time: why it cannot tell now whether the VM has one. */
+  /**
+   * Returns why the driver cannot tell at present whether the VM has a guest. Only drivers that can lose track of a
+   * guest at any time have this method.
+   */
   whyUnknown?(vm: VmId): string | undefined
   /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */
   start(machine: MachineConfig<Handle>, done: Done<Machine>): void
   /**
-   * Asks the guest to shut down; a paused or sleeping one goes on for that. Done once it has, and `exited` was sent; TIMEOUT when it
-   * has not after `graceMs`.
+   * Asks the guest to shut down, and first resumes it if it is paused or asleep. Succeeds once the guest has ended and
+   * `exited` was sent. Fails with TIMEOUT after `graceMs`.
    */
   powerOff(vm: VmId, graceMs: number, done: Done<void>): void
-  /** Kills the guest. Done once its process is gone, at once when none runs. */
+  /** Kills the guest. Succeeds once its process is gone, or at once if no guest runs. */
   kill(vm: VmId, done: Done<void>): void
-  /** Stops the guest's processors until `resume`, also over restarts of this process. ILLEGAL_STATE when none runs. */
+  /**
+   * Stops the guest's CPUs until `resume`, even across restarts of this process. Fails with ILLEGAL_STATE if no guest
+   * runs.
+   */
   pause(vm: VmId, done: Done<void>): void
-  /** Continues a paused guest, or wakes one that is asleep. Done at once when the guest runs. ILLEGAL_STATE when there is none. */
+  /**
+   * Resumes a paused guest, or wakes a sleeping guest. Succeeds at once if the guest runs. Fails with ILLEGAL_STATE if
+   * there is no guest.
+   */
   resume(vm: VmId, done: Done<void>): void
   /**
-   * Makes a held guest an ordinary one, under `epoch` from now on. ILLEGAL_STATE when none is held.
+   * Turns a held guest into an ordinary guest under `epoch`. Fails with ILLEGAL_STATE if no guest is held.
    *
-   * @param paused The guest is paused for this reason until `resume`, also over restarts of this process, and its CPUs do not run
-   * before. Without it the guest runs on, unless it is held with `paused: 'asleep'`. A guest that has arrived does not know how it left.
+   * @param paused Keeps the guest paused for this reason until `resume`, even across restarts of this process, without
+   * running its CPUs first. Otherwise the guest runs, unless it is held with `paused: 'asleep'`. The caller must pass
+   * it, because an arrived guest does not know whether it was paused at the source.
    */
   wake(vm: VmId, epoch: Epoch, done: Done<Machine>, paused?: KeptPause): void
-  /** Restarts the guest as its reset button would, without a shutdown. ILLEGAL_STATE when none runs. */
+  /** Restarts the guest as its reset button would, without a shutdown. Fails with ILLEGAL_STATE if no guest runs. */
   reset(vm: VmId, done: Done<void>): void
   onEvent(handler: (event: MachineEvent) => void): void
   /** CPU time, memory and disk traffic of each running guest. */
@@ -116,7 +132,10 @@ export type Guests<Handle = unknown> = {
 
 export type MachineUsage = ProcessUsage & {
   readonly vm: VmId
-  /** Over its network cards on bridges and networks; absent without one, since QEMU does not count the others. */
+  /**
+   * The bytes received on the guest's NICs on bridges and networks. Absent if it has no such NIC, because QEMU does not
+   * count other kinds.
+   */
   readonly receivedBytes?: number
   readonly sentBytes?: number
 }

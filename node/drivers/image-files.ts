@@ -1,6 +1,6 @@
 /**
- * Port and adapter: imports image files of this host into the chunk store, exports and verifies them. storage/files
- * does the work, and QEMU's tools read the formats.
+ * Imports image files of this host into the chunk store, and exports and verifies images. storage/files does the work,
+ * and QEMU's tools read the formats.
  */
 import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
@@ -27,11 +27,11 @@ type ImportTerms = Pick<SourceTerms, 'checksum' | 'container' | 'file' | 'label'
 export type Imported = Ingested
 export type BadChunks = { readonly missing: number; readonly corrupt: number }
 
-/** Each call ends once, and its progress never decreases. */
+/** The operations on image files. Each calls `done` once, and its progress never decreases. */
 export type ImageFiles = {
   /**
-   * Fails with IMAGE_INVALID when there is no disk in the file, or none of the given format. Chunks that it has stored
-   * by then are garbage.
+   * Imports a file as an image. Fails with IMAGE_INVALID if the file holds no disk, or no disk of the given format. The
+   * chunks stored before a failure are left to garbage collection.
    */
   import(
     path: string,
@@ -40,7 +40,10 @@ export type ImageFiles = {
     done: Done<Imported>,
     terms?: ImportTerms,
   ): { cancel(): void }
-  /** Writes the disk to a file, or to the standard output of a command. With `onSkipped` damaged blocks become zeros, and are passed to it. */
+  /**
+   * Writes the disk to a file, or to the standard output of a command. With `onSkipped` damaged blocks become zeros,
+   * and are reported to that callback.
+   */
   export(
     manifest: Manifest,
     to: {
@@ -55,7 +58,10 @@ export type ImageFiles = {
   verify(manifest: Manifest, onProgress: OnProgress, done: Done<BadChunks>): { cancel(): void }
 }
 
-/** @param pieces Given when this peer publishes images: the hashes for a .torrent are computed during the import. */
+/**
+ * Implements `ImageFiles` on the real stores.
+ * @param pieces Given if this peer publishes images. The hashes for a .torrent are then computed during the import.
+ */
 export function imageFiles(
   reader: ImageReader,
   stores: Stores,
@@ -76,9 +82,10 @@ export function imageFiles(
       answer(done, async () => {
         const imported = await importImage({ path, format, ...terms }, reader, stores, watching)
         if (!imported.ok) draft.drop()
-        // An image without a block list is complete; the list is made later (migration/block-dedup/list-upkeep.ts).
+        // A failure to write the block list is ignored. The image is complete without it, and the list is made later
+        // (migration/block-dedup/list-upkeep.ts).
         else await toPromise<void>((over) => draft.finish(imported.value.manifest, over)).catch(() => {})
-        // Publishing computes hashes that are missing.
+        // A failure to store the piece hashes is ignored, because publishing computes missing hashes.
         if (imported.ok) await hashes?.finish(imported.value.manifest).catch(() => {})
         return must(imported)
       })

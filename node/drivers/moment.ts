@@ -1,4 +1,4 @@
-/** What a recovery point asks of a capture (driver.ts), beyond what a move does. */
+/** The options of a disk capture (driver.ts) for a recovery point, beyond those that a move needs. */
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
@@ -6,30 +6,39 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Step } from '../../protocols/points.ts'
 
 /**
- * Captures of several VMs wait for each other at each of these. `ready`: nothing else works on the disks. `frozen`: the file systems are
- * frozen, if they are to be. `held`: the CPUs are stopped.
+ * The barriers at which the captures of several VMs wait for each other. `ready`: nothing else works on the disks.
+ * `frozen`: the file systems are frozen, if that was requested. `held`: the CPUs are stopped.
  */
 export const STAGES = ['ready', 'frozen', 'held'] as const
 export type Stage = (typeof STAGES)[number]
 
 export type Moment = {
-  /** A move has sent an earlier capture, and needs the changes since that one. */
+  /** Whether a move has sent an earlier capture, and still needs the changes since that capture. */
   readonly isBesideMove?: boolean
-  /** It takes the VM's data off this host, so it may use some of the disk's reserve. */
+  /** Whether the capture serves to take the VM's data off this host, so that it may use some of the reserved disk space. */
   readonly isLeaving?: boolean
   /** Freezes the guest's file systems, if an agent answers. */
   readonly freeze?: boolean
-  /** Stores the guest's memory too. Nothing is frozen then: the guest would be resumed so. ILLEGAL_STATE unless it runs. */
+  /**
+   * Stores the guest's memory too. File systems are then not frozen, because the guest would be resumed with them
+   * frozen. Fails with ILLEGAL_STATE unless the guest runs.
+   */
   readonly memory?: boolean
-  /** The point is a scheduled one, whose disks may be stored as deltas. */
+  /** Set for a scheduled recovery point, whose disks may be stored as deltas. */
   readonly series?: Series
-  /** Called at each stage. The capture goes on with `go`, or fails. The driver bounds the wait of a guest that is frozen or held. */
+  /**
+   * Called at each stage. The capture continues or fails with the outcome that is passed to `go`. The driver limits how
+   * long a frozen or held guest waits.
+   */
   readonly meet?: (stage: Stage, go: Done<void>) => void
-  /** Called before the capture is answered, unless there is nothing to say. */
+  /** Reports details of the capture before its result, if there are any. */
   readonly taken?: (taken: Taken) => void
 }
 
-/** `after` is the scheduled point before this one, if the caller can continue from it. It has a `step` if it was stored as a delta. */
+/**
+ * A series of scheduled recovery points. `after` is the previous point, if the caller can continue from it. That point
+ * has a `step` if it was stored as a delta.
+ */
 export type Series = {
   readonly id: string
   readonly after?:
@@ -39,18 +48,18 @@ export type Series = {
 
 export type Taken = {
   readonly isFrozen?: boolean
-  /** Why the agent that runs in the guest has not frozen it. */
+  /** Why the guest's file systems were not frozen, although an agent runs in the guest. */
   readonly whyNotFrozen?: string
   readonly memory?: DiskImage
-  /** What ran the guest whose memory it is. */
+  /** The hypervisor that ran the guest when its memory was saved. */
   readonly engine?: Engine
-  /** Images that were made on the way, and are not needed. */
+  /** Intermediate images that the capture has made, and that are not needed. */
   readonly unused?: DiskState
 }
 
 /**
- * Called before a VM's disks are made from a point: its next guest goes on from this memory, if it still has this spec. Later guests boot.
- * If the memory cannot be loaded, that start fails.
+ * Makes the VM's next start resume from saved memory, if the VM still has this spec. Later starts boot normally. It is
+ * called before the VM's disks are made from a recovery point. If the memory cannot be loaded, that start fails.
  */
 export type ResumeFrom = (
   vm: VmId,

@@ -16,21 +16,21 @@ import type { Point } from '../../protocols/points.ts'
 export type Pairing = { readonly links: Links; readonly copies: Copies }
 
 export type Link = {
-  /** What an earlier process of the peer has left half done is `broken`. */
+  /** The state of the link to the copy. A link that an earlier process of the peer has left half set up is `broken`. */
   readonly state: 'alone' | 'catching-up' | 'paired' | 'broken'
-  /** Why it is broken, for people. */
+  /** Why the link is broken, as a message for the operator. */
   readonly why?: string
   /**
-   * The copy for which the driver knows every block that may differ. It lasts over an orderly end of the guest. Undefined after a
-   * crash, and after disks were grown, added or replaced.
+   * The id of the copy for which the driver tracks every block that may differ. The tracking survives an orderly end of
+   * the guest. It is undefined after a crash, and after disks were grown, added or replaced.
    */
   readonly tracks: string | undefined
   readonly isFenced: boolean
-  /** Why this guest can get no copy, for people: an earlier version has started it. */
+  /** Why this guest cannot get a copy, such as that an older release has started it. */
   readonly whyUnable?: string
 }
 
-/** Where an open copy takes writes. `session` is used once, and `key` lets only the VM's host in. */
+/** The address at which an open copy accepts writes. `session` is used only once, and `key` admits only the VM's host. */
 export type CopyAddress = {
   readonly host: string
   readonly port: number
@@ -38,67 +38,93 @@ export type CopyAddress = {
   readonly key: string
 }
 
-/** At the VM's host. */
+/** The operations for synchronous copies on the VM's own host. */
 export type Links = {
-  /** Undefined without a guest, and until `Guests.inspect` has found it. */
+  /**
+   * Returns a guest's link to its copy. Returns undefined if there is no guest, or `Guests.inspect` has not found it
+   * yet.
+   */
   of(vm: VmId): Link | undefined
   onChange(handler: (vm: VmId) => void): void
-  /** Notes from now on which blocks the guest writes, for this copy alone. Only while the link is `alone`. */
+  /** Starts tracking the blocks that the guest writes, for this copy only. The link must be `alone`. */
   track(vm: VmId, copy: string, done: Done<void>): void
   /**
-   * Sends the noted blocks while the guest runs, but for a short pause that is not reported. `done` when the link
-   * is `paired`, with the bytes that were sent. After a failure it is `alone`, and the noted blocks still cover the difference.
+   * Sends the tracked blocks to the copy. The guest keeps running, except for a short pause that is not reported.
+   * `done` gets the bytes sent once the link is `paired`. After a failure the link is `alone`, and the tracked blocks
+   * still cover the difference.
    */
   pair(vm: VmId, address: CopyAddress, done: Done<number>): void
-  /** The guest goes on with its own disks, also when the copy hangs. Ends a `pair` in progress. Done at once when it is `alone`. */
+  /**
+   * Detaches the copy, so that the guest continues with its own disks even if the copy hangs. It cancels a `pair` in
+   * progress, and succeeds at once if the link is `alone`.
+   */
   unpair(vm: VmId, done: Done<void>): void
   /**
-   * The guest runs only until `untilMs` of `Clock.nowMs` in this boot, with or without the peer; then it is frozen, and reported as paused
-   * with `fenced`. A later time thaws it, and so does undefined, which lifts the fence. Calls take effect in their order, also before
-   * `Guests.inspect`. A guest starts without a fence.
+   * Sets the guest's lease. The guest runs only until `untilMs` of `Clock.nowMs` in this boot, with or without the
+   * peer; then it is frozen, and reported as paused with `fenced`. A later time thaws it, and so does undefined, which
+   * lifts the fence. Calls take effect in their order, also before `Guests.inspect`. A guest starts without a fence.
    */
   fence(vm: VmId, untilMs: number | undefined, done: Done<void>): void
 }
 
-/** Its content is always that of the VM's disks at one moment, as after a power cut. */
+/**
+ * A synchronous copy on a standby. Its content is always crash-consistent: the VM's disks at one instant, as after a
+ * power cut.
+ */
 export type Copy = {
   readonly vm: VmId
   readonly id: string
-  /** From which it was made. */
+  /** The recovery point from which the copy was made. */
   readonly point: Point
-  /** That moment, by this host's wall clock: the last write that it took in sync, or else the time of its point. */
+  /**
+   * The time of the copy's content, by this host's wall clock: its last write while in sync, or else the time of its
+   * point.
+   */
   readonly atMs: number
-  /** As `Disks.neededImages`. */
+  /** The images whose manifests the driver needs for the copy's disks. */
   readonly neededImages: readonly ImageId[]
-  /** As `Disks.outgrown`. */
+  /** The images that the copy was made from, but does not need any more. */
   readonly outgrown?: readonly ImageId[]
 }
 
-/** At the standby: at most one copy of each VM. An open copy takes writes without the peer, and over its restarts. */
+/**
+ * The operations on the standby, which has at most one copy of each VM. An open copy accepts writes even while the peer
+ * is down or restarts.
+ */
 export type Copies = {
   of(vm: VmId): Copy | undefined
   all(): Copy[]
   /** Makes a copy from a point whose images are in the store. It replaces an earlier copy of the VM in one step. */
   create(id: string, point: Point, done: Done<void>): void
   /**
-   * Ends an earlier session, and begins one for the peer `to`. A copy is of no moment while it catches up, so the driver keeps its last
-   * whole content beside it until `settle`.
+   * Opens the copy for writes from the peer `to`, and ends any earlier session. A copy is inconsistent while it catches
+   * up, so the driver also keeps its last consistent content until `settle`.
    */
   open(vm: VmId, to: PeerId, done: Done<CopyAddress>): void
-  /** The copy has caught up. STALE unless that is its open session. */
+  /** Records that the copy has caught up. Fails with STALE unless `session` is the copy's open session. */
   settle(vm: VmId, session: string, done: Done<void>): void
-  /** Keeps newer `variables` than those of its point, synced. `promote` prefers them. NOT_FOUND unless the copy has this id. */
+  /**
+   * Durably stores UEFI variables that are newer than those of the copy's point. `promote` prefers them. Fails with
+   * NOT_FOUND unless the copy has this id.
+   */
   keepVariables(vm: VmId, id: string, variables: Uint8Array, done: Done<void>): void
-  /** Fails if `promote` would, or if a file of the copy is gone. An open copy takes writes into such a file as if nothing had happened. */
+  /**
+   * Fails if `promote` would fail, or if a file of the copy was deleted. An open copy would keep writing into a deleted
+   * file without an error.
+   */
   readonly check?: (vm: VmId, done: Done<void>) => void
-  /** After this the copy takes no write. Done at once when it is not open. */
+  /** Closes the copy, so that it accepts no more writes. Succeeds at once if the copy is not open. */
   close(vm: VmId, done: Done<void>): void
   /**
-   * Closes the copy, and turns its last whole content into the VM's disks, in one step: as if `Disks.prepare` had made them from its
-   * point, with these variables and with its id as their origin. ILLEGAL_STATE when the VM has disks here.
+   * Closes the copy, and atomically turns its last consistent content into the VM's disks. The result is as if
+   * `Disks.prepare` had made the disks from the copy's point, with these variables and with the copy's id as their
+   * origin. Fails with ILLEGAL_STATE if the VM has disks here.
    */
   promote(vm: VmId, variables: Uint8Array | undefined, done: Done<void>): void
-  /** Stores what the copy has now as images, so that a move to this host finds their chunks here. They may be of no single moment. */
+  /**
+   * Stores the copy's current content as images, so that a move to this host finds their chunks here. The images may be
+   * inconsistent.
+   */
   capture(vm: VmId, done: Done<DiskState>): void
   remove(vm: VmId, done: Done<void>): void
 }

@@ -3,31 +3,37 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
 export type FilesOrder = {
-  /** Of the VM, for people. */
+  /** The VM's name, for messages. */
   readonly name: string
-  /** All of them are on this peer, and stay. */
+  /** The images of the point's disks. All must be on this peer, and stay there during the read. */
   readonly disks: DiskState
   /** `get` gives the content of a file, `ls` a line of JSON for each FileEntry. */
   readonly action: 'ls' | 'get'
   readonly path: string
-  /** The device that has it, if not those of the guest's operating system. */
+  /**
+   * The device whose file system is read. By default, the file systems that the guest's operating system mounts are
+   * read.
+   */
   readonly filesystem?: string | undefined
 }
 
 export type FileEntry = {
   readonly name: string
   readonly type: string
-  /** In octal. */
+  /** The file's permissions, in octal. */
   readonly mode: string
-  /** `uid:gid` */
+  /** The file's owner, as `uid:gid`. */
   readonly owner: string
   readonly bytes: number
   readonly modified: string | null
-  /** Of a link. */
+  /** The target, if the file is a symbolic link. */
   readonly target: string
 }
 
 export type Reading = { resume(): void; cancel(): void }
 
-/** @param take Returns false when it wants no more until `resume`. */
+/**
+ * Streams a file or a directory listing to `take`.
+ * @param take Returns false to pause the stream until `resume`.
+ */
 export type ReadFiles = (order: FilesOrder, take: (bytes: Uint8Array) => boolean, done: Done<void>) => Reading

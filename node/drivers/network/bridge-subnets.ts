@@ -1,17 +1,22 @@
-/** Whether a guest on a bridge would arrive in another subnet, where its address is of no use. A host's own addresses tell its subnets. */
+/**
+ * Checks whether a move would put a bridged guest into another subnet, where its address is useless. A host's subnets
+ * are derived from its own addresses.
+ */
 import { BlockList, isIPv6 } from 'node:net'
 import type { VmSpec } from '../../vm/spec.ts'
 
 /** Addresses with their prefixes, by the name of the interface. */
 export type Addresses = Readonly<Record<string, readonly string[] | undefined>>
 
-/** A host with the VM's spec as that host has it: a bridge may have another name there. */
+/** One end of a move: the host's addresses, and the VM's spec on that host, where a bridge may have another name. */
 type End = { readonly spec: VmSpec; readonly addresses: Addresses }
 
 /**
- * One sentence for each card that would be stranded. Nothing is known of a VLAN, or of a bridge on which the host has no address.
+ * Returns a warning for each NIC that would be unreachable after the move. NICs on a VLAN, or on a bridge where the
+ * host has no address, cannot be checked.
  *
- * @param isLive The guest keeps an address that it has from DHCP. One that boots asks for another.
+ * @param isLive Whether the move is live. The guest then keeps its DHCP address, whereas a guest that boots asks for a
+ * new one.
  */
 export function strandedCards(here: End, there: End & { readonly host: string }, isLive: boolean): string[] {
   return there.spec.nics.flatMap(({ address, address6, bridge, vlan }, index) => {

@@ -1,6 +1,7 @@
 /**
- * Bridges of the host that guests join: those that /etc/qemu/bridge.conf allows, and without the file none. QEMU's helper obeys that file
- * for a peer that is not root, and this code for one that is.
+ * Checks which bridges of the host guests may join: those that /etc/qemu/bridge.conf allows, and none if that file is
+ * missing. QEMU's bridge helper enforces the file for an unprivileged peer, and this code enforces it for a peer that
+ * runs as root.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { appendFile, mkdir, readFile } from 'node:fs/promises'
@@ -23,12 +24,15 @@ export function hostBridges(): string[] {
   }
 }
 
-/** Whether a bridge keeps VLANs apart. One that does not sends every tag to every port. */
+/** Returns whether a bridge has VLAN filtering on. Without it, a bridge sends every tag to every port. */
 export function filtersVlans(bridge: string): boolean {
   return textOf(join(NETWORKS, bridge, FILTERING)).trim() === '1'
 }
 
-/** Allows the bridges that the configuration of root's peer names. What fails here is explained when a guest starts. */
+/**
+ * Adds the configured bridges to bridge.conf, for a peer that runs as root. A failure is only noted here, and is
+ * explained when a guest starts.
+ */
 export async function allowBridges(
   bridges: readonly string[],
   note: (text: string) => void,
@@ -47,7 +51,7 @@ export async function allowBridges(
   }
 }
 
-/** Those that guests may not join; none when this user may not read the file. */
+/** Returns the bridges that guests may not join, or an empty list if this user cannot read bridge.conf. */
 export async function deniedBridges(
   bridges: readonly string[],
   file: string = BRIDGE_CONF,
@@ -56,7 +60,10 @@ export async function deniedBridges(
   return text === undefined ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
 }
 
-/** @throws GodwitError HYPERVISOR with the next step. QEMU would only say that its helper failed. */
+/**
+ * Checks that a VM may join its bridges and VLANs. QEMU would only report that its helper failed.
+ * @throws GodwitError HYPERVISOR with the next step.
+ */
 export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE_CONF): Promise<void> {
   const refuse = (why: string): never => {
     throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
@@ -77,7 +84,7 @@ export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE
   }
 }
 
-/** Empty when there is no file; undefined when this user may not read it. */
+/** Reads bridge.conf. Returns an empty string if the file is missing, and undefined if this user may not read it. */
 async function ruleTextOf(file: string): Promise<string | undefined> {
   try {
     return await readFile(file, 'utf8')
@@ -89,10 +96,13 @@ async function ruleTextOf(file: string): Promise<string | undefined> {
 const isAllowed = (text: string, bridge: string): boolean =>
   says('allow', text, bridge) && !says('deny', text, bridge)
 
-/** Files may include each other. */
+/** The maximum depth of `include` lines, because files may include each other. */
 const INCLUDES_MAX = 8
 
-/** An included file that cannot be read may allow it, which the helper finds out. */
+/**
+ * Returns whether the rules have an `allow` or a `deny` for the bridge. For an unprivileged peer an unreadable included
+ * file counts as allowing, and QEMU's helper decides.
+ */
 const says = (wanted: 'allow' | 'deny', text: string, bridge: string, depth = 0): boolean =>
   text.split('\n').some((line) => {
     const [verb, name = ''] = line.trim().split(/\s+/)

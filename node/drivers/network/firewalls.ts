@@ -1,10 +1,13 @@
-/** Finds the firewalls of a host that drop packets of its routers, whose devices are named gwn…. Packets between guests never meet them. */
+/**
+ * Finds the firewalls of a host that drop packets of its routers, whose devices are named gwn…. Packets between guests
+ * never pass through those firewalls.
+ */
 import { FORWARDER_PORT } from './render/wiring.ts'
 
 export type Firewall = { readonly name: string; readonly drops: string; readonly next: string }
 
 type Hook = 'forward' | 'input'
-/** `closed`: the hooks at which it drops what no rule accepts, each with its chain. */
+/** A firewall table. `closed` lists the hooks at which it drops packets by default, each with its chain. */
 type Table = {
   readonly name: string
   readonly text: string
@@ -16,7 +19,10 @@ const DROPS = {
   input: "guests' DNS queries for names of the internet",
 }
 
-/** @param rules What `nft list ruleset` and `iptables-legacy -S` print. */
+/**
+ * Returns the firewalls that would drop packets of routers, each with the command that fixes that.
+ * @param rules The output of `nft list ruleset` and `iptables-legacy -S`.
+ */
 export const firewallsIn = (rules: string): Firewall[] =>
   tablesIn(rules).flatMap((table) =>
     table.closed

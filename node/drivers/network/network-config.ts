@@ -1,4 +1,7 @@
-/** Makes cloud-init's network configuration for the cards of a VM. Without one cloud-init starts the first card alone, with DHCP. */
+/**
+ * Builds cloud-init's network configuration for the NICs of a VM. Without that configuration, cloud-init starts only
+ * the first NIC, with DHCP.
+ */
 import type { VmId } from '../../../protocols/ids.ts'
 import { NETWORK_MTU } from '../../../protocols/networks.ts'
 import { isIpv6 } from '../../vm/spec-devices.ts'
@@ -7,19 +10,26 @@ import { macOf } from '../../vm/mac.ts'
 
 type Card = VmSpec['nics'][number] & { readonly name: string; readonly mac: string }
 
-/** The metric of the first card's routes, as netplan sets it, and the step to the next card's. */
+/** The route metric of the first NIC, as netplan sets it, and the increment for each further NIC. */
 const METRIC = 100
 
-/** Undefined when cloud-init needs none. JSON is YAML, too, in which all text is quoted. */
+/**
+ * Returns the network configuration, or undefined if cloud-init needs none. It is written as JSON, which is valid YAML
+ * with all strings quoted.
+ */
 export function networkConfig(vm: VmId, { cloudInit, machine = 1, nics }: VmSpec): string | undefined {
   if (cloudInit?.networkConfig !== undefined) return cloudInit.networkConfig
   const cards = nics.map((nic, index) => ({ ...nic, name: `eth${index}`, mac: nic.mac ?? macOf(vm, index) }))
   if (cards.some(({ address, address6 }) => (address ?? address6) !== undefined)) return textOf(fixed(cards))
-  // A seed is a disk: a VM that has none must not get one. The seeds of layout 1 never change.
+  // A VM without cloud-init data gets no configuration, because the seed would add a disk to it. The seeds of machine
+  // layout 1 must never change.
   return cards.length > 1 && cloudInit !== undefined && machine > 1 ? textOf(dynamic(cards)) : undefined
 }
 
-/** In version 1 of the format, where each version of cloud-init finds a card by its MAC address. */
+/**
+ * Builds a configuration with fixed addresses. It uses format version 1, in which every cloud-init release finds a NIC
+ * by its MAC address.
+ */
 const fixed = (cards: readonly Card[]): object => ({
   version: 1,
   config: cards.map((card) => ({
@@ -43,8 +53,8 @@ function subnetsOf({ address, address6, gateway, gateway6, nameServers }: Card):
 }
 
 /**
- * In version 2, because only that can rank default routes, and spare a boot the wait for a card whose network has no DHCP
- * server.
+ * Builds a DHCP configuration. It uses format version 2, because only that can rank default routes, and keep a boot
+ * from waiting for a NIC whose network has no DHCP server.
  */
 const dynamic = (cards: readonly Card[]): object => ({
   version: 2,

@@ -1,5 +1,6 @@
 /**
- * The port to this host's routers, one for each network that it uses. The peer only configures them: packets flow while it is down.
+ * The interface to this host's routers. The host has one router for each network that it uses. The peer only configures
+ * them: packets flow while it is down.
  *
  *   guest ── tap ── router ── tunnels to other hosts (node/features/networks/tunnels/)
  *                     └── the host: the internet, the site's LAN, published ports
@@ -8,16 +9,19 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { NetworkRule } from '../../../protocols/networks.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 
-/** A card of a VM that this host runs, may start, or is about to get. */
+/** A NIC of a VM that this host runs, may start, or is about to receive. */
 export type LocalCard = {
   readonly vm: VmId
-  /** Of the VM, for DHCP. */
+  /** The VM's name, which DHCP hands out as the host name. */
   readonly name: string
   readonly mac: string
   readonly address: string
-  /** In each direction. */
+  /** The NIC's rate limit, which applies to each direction. */
   readonly rateMbit?: number | undefined
-  /** Its guest has stopped here for a move, or has left. What other hosts send here follows its route, too. */
+  /**
+   * Whether the guest has been stopped here for a move, or has left. Packets from other hosts are then forwarded along
+   * its route too.
+   */
   readonly isLeaving?: boolean | undefined
 }
 
@@ -29,23 +33,29 @@ export type PublishedPort = HostPort & {
   readonly targetPort: number
 }
 
-/** All that one router does. Plain data. */
+/** The complete configuration of one router, as plain data. */
 export type RouterPlan = {
   readonly id: string
   readonly name: string
   readonly subnet: string
-  /** Those of the mesh's other networks, to which a LAN may have a route. Guests do not reach them. */
+  /** The subnets of the mesh's other networks. They are blocked for guests, because the LAN may have a route to them. */
   readonly otherSubnets?: readonly string[]
   readonly cards: readonly LocalCard[]
-  /** The host of each address that is not here. A card that has one is arriving, unless it leaves: it gets only what other hosts send here. */
+  /**
+   * The host of each address that is not on this host. A local NIC that has such a route and is not leaving is
+   * arriving: it gets only the packets that other hosts send here.
+   */
   readonly routes: Readonly<Record<string, PeerId>>
-  /** Answers by full name, such as `web.hill.internal`. A service without a healthy VM has none. */
+  /** The DNS answers by full name, such as `web.hill.internal`. A service without a healthy VM has no addresses. */
   readonly names: Readonly<Record<string, readonly string[]>>
   readonly rules: readonly NetworkRule[]
   readonly default: NetworkRule['action']
-  /** The addresses of each tag that a rule names, also of `lan` and `laptops`. */
+  /** The addresses of each tag that a rule names, including `lan` and `laptops`. */
   readonly tags: Readonly<Record<string, readonly string[]>>
-  /** If this host is a way in. Guests see clients of its ports and of its LAN under `address`. */
+  /**
+   * The ingress settings, if this host is an ingress of the network. Guests see clients of its published ports and from
+   * its LAN under `address`.
+   */
   readonly entry?: {
     readonly address: string
     readonly routesLan: boolean
@@ -57,7 +67,10 @@ export type RouterPlan = {
   }
 }
 
-/** `network` is a name. `isFirewall`: the router is right, and another program drops its packets. */
+/**
+ * A fault of the router of the network named `network`. `isFirewall` means that the router is correct, but another
+ * program's firewall drops its packets.
+ */
 export type RouterFault = { readonly network: string; readonly why: string; readonly isFirewall?: boolean }
 
 export type Probe = {
@@ -69,17 +82,26 @@ export type Echo = { readonly state: 'open' | 'closed' | 'silent'; readonly rttM
 
 export type Routers = {
   /**
-   * Makes the host match the plans, and removes what they lack. What is right already is not interrupted. What fails is tried again without
-   * another call.
+   * Makes the host's routers match the plans, and removes everything that the plans lack. Parts that are already
+   * correct are not interrupted. Failed parts are retried without another call.
    */
   apply(plans: readonly RouterPlan[], done: Done<void>): void
-  /** Changes one route within a few ms, ahead of the next plan. Undefined: to the card here. */
+  /**
+   * Changes one route within a few ms, ahead of the next plan. If `to` is undefined, the address is routed to the NIC
+   * on this host.
+   */
   steer(network: string, address: string, to: PeerId | undefined): void
-  /** Tries a guest or a laptop of this host from the gateway, for three seconds at most. */
+  /** Probes a guest or a laptop of this host from the gateway, for at most three seconds. */
   probe(network: string, probe: Probe, done: Done<Echo>): void
-  /** For a peer that has left its mesh. Unlike `apply`, it also cuts off guests that still run. */
+  /**
+   * Removes all routers, after the peer has left its mesh. Unlike `apply`, it also cuts off guests that are still
+   * running.
+   */
   removeAll(done: Done<void>): void
-  /** The public key that laptops meet at this host, in base64. It never changes, and needs no router. */
+  /**
+   * Returns this host's WireGuard public key for a network's laptops, in base64. The key never changes, and is
+   * available without a router.
+   */
   laptopKey(network: string): string
   /** The routers that do not match their plans. */
   faults(): readonly RouterFault[]

@@ -1,4 +1,4 @@
-/** A network's rules as people read them, and the ones that could never match. */
+/** Formats a network's rules for people, and detects rules that could never match. */
 import type { NetworkRule } from '../../../protocols/networks.ts'
 
 export const ICMP_TYPES = {

@@ -1,4 +1,4 @@
-/** What `steer` (router.ts) makes of a plan. */
+/** Applies the route change of `steer` (router.ts) to a plan. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { RouterPlan } from './router.ts'
 

@@ -1,9 +1,12 @@
 /** Which subnets a network may have. */
 import { numberOf, overlaps, printAddress, rangeOf, SUBNET } from '../../../protocols/ipv4.ts'
 
-/** Any other would hide a part of the internet from guests and their hosts. */
+/**
+ * The private ranges that a network may use. Any other subnet would hide a part of the internet from guests and their
+ * hosts.
+ */
 export const PRIVATE = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '198.18.0.0/15']
-/** The largest has BLOCKS_MAX blocks of the largest size. */
+/** The allowed prefix lengths. The largest subnet holds BLOCKS_MAX address blocks of the largest size. */
 const PREFIX = { min: 14, max: 28 }
 
 export function whyNoSubnet(text: string): string | undefined {
@@ -18,7 +21,10 @@ export function whyNoSubnet(text: string): string | undefined {
   return isPrivate ? undefined : `it must be a part of one of ${PRIVATE.join(', ')}`
 }
 
-/** @param interfaces A host's addresses with their prefixes. */
+/**
+ * Returns the host's interface addresses that overlap `subnet`.
+ * @param interfaces A host's addresses with their prefixes.
+ */
 export const overlapsOf = (
   subnet: string,
   interfaces: Readonly<Record<string, readonly string[]>> = {},

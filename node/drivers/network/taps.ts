@@ -1,33 +1,48 @@
 /** What a driver needs of this host's routers. */
 import type { VmId } from '../../../protocols/ids.ts'
 
-/** `namespace`: the path of the network namespace that has it. */
+/** A tap device. `namespace` is the path of the network namespace that contains the device. */
 export type Tap = { readonly name: string; readonly namespace: string }
 
-/** In place of a container's tap, under its name. `end` is the other end of the pair, for the container to take. `address` has a prefix. */
+/**
+ * The veth pair that a container gets instead of a tap, under the tap's name. `end` is the end that the container
+ * takes. `address` includes the prefix length.
+ */
 export type Veth = Tap & { readonly end: string; readonly address: string; readonly gateway: string }
 
-/** A connection from `localAddress` of the host to `address` reaches the card. */
+/** The host reaches a guest's NIC by connecting from `localAddress` to `address`. */
 export type CardPath = { readonly address: string; readonly localAddress: string; readonly network: string }
 
 export type Taps = {
-  /** Waits until the router serves the card. @throws Error with the reason why it does not. */
+  /**
+   * Returns the tap of a VM's NIC, once the router has set it up.
+   * @throws Error with the reason if the router cannot.
+   */
   tapOf(vm: VmId, network: string): Promise<Tap>
-  /** As `tapOf`. Each call makes a new pair, which Linux removes with the container. */
+  /** Like `tapOf`, but for a container. Each call creates a new veth pair, which Linux removes with the container. */
   vethOf(vm: VmId, network: string): Promise<Veth>
   pathsTo(vm: VmId): CardPath[]
-  /** Of all routers, as in /proc/net/dev. */
+  /** Returns the interface counters of all routers, in the format of /proc/net/dev. */
   counters(): string
 }
 
-/** Under which a guest's process has the tap of a card: above those that the keeper and its shell use. */
+/**
+ * Returns the file descriptor on which a guest's process has a NIC's tap. It is above the descriptors that the keeper
+ * and its shell use.
+ */
 export const tapDescriptor = (card: number): number => 20 + card
-/** Each queue of a card costs the host a thread and six descriptors, and the guest the buffers of its entries. */
+/**
+ * The most queues of one NIC. Each queue costs the host a thread and six descriptors, and costs the guest the buffers
+ * of its entries.
+ */
 export const CARD_QUEUES_MAX = 16
 /** Returns a descriptor for each queue of a tap. The first is that of `tapDescriptor`. */
 export const queueDescriptors = (card: number, queues: number): number[] =>
   Array.from({ length: queues }, (_, queue) =>
     queue === 0 ? tapDescriptor(card) : 100 + card * CARD_QUEUES_MAX + queue,
   )
-/** It keeps the router's namespace open too, which is found there when all else in it has been killed. */
+/**
+ * Returns the file descriptor on which a guest's process keeps the router's namespace open. The namespace can be
+ * recovered from there if all processes in it were killed.
+ */
 export const namespaceDescriptor = (card: number): number => 30 + card

@@ -1,5 +1,6 @@
 /**
- * The port to this host's WireGuard devices. Each kind of path has its own, so one path is tried while another carries the guests.
+ * The interface to this host's WireGuard devices. Each kind of path has its own device, so one path can be probed while
+ * another carries the guests' traffic.
  *
  *                     ┌─ direct ── UDP of the host ──────────────────────────────┐
  *   routers ── VXLAN ─┼─ relayed ─ inside the direct tunnels to and from a relay ┼─ the other host
@@ -12,47 +13,62 @@ import type { TunnelPath } from '../../../protocols/tunnel/messages.ts'
 export type TunnelPlan = {
   readonly peer: PeerId
   key?: string | undefined
-  /** False: one host only relays for the other, and there is only the direct path. */
+  /**
+   * Whether the tunnel carries guests' traffic. If not, one host only relays for the other, and only the direct path
+   * exists.
+   */
   carries: boolean
-  /** Where a new session of the direct path begins. WireGuard then follows the other host. */
+  /** The initial endpoint of a new session on the direct path. WireGuard then follows the other host's address. */
   endpoint?: string | undefined
   relay?: PeerId | undefined
-  /** Without one, packets of guests wait. */
+  /** The path that guests' packets take. While there is none, they are queued. */
   path?: TunnelPath | undefined
-  /** A new number discards the session of that path, and the 5 s that WireGuard waits between handshakes. */
+  /**
+   * A session number for each path. Changing it discards that path's WireGuard session, and skips the 5 s that
+   * WireGuard waits between handshakes.
+   */
   readonly sessions: Record<TunnelPath, number>
 }
 
-/** The key lasts as long as the devices, and never leaves them. */
+/**
+ * This host's WireGuard public key and port. The key pair lasts as long as the devices, and the private key never
+ * leaves them.
+ */
 export type OwnEnd = { readonly key: string; readonly port: number }
-/** `bytes`: as large as a guest's packet of that size; 0 for the smallest. */
+/** A probe of a path. It is as large as a guest's packet of `bytes`, or as small as possible if `bytes` is 0. */
 export type Probe = { readonly path: TunnelPath; readonly sentMs: number; readonly bytes: number }
 export type GuestBytes = { readonly sentBytes: number; readonly receivedBytes: number }
-/** Of the direct path: its IP bytes since the last reading, and from where they arrive. */
+/** The direct path's IP bytes since the last reading, and the endpoint from which the other host's packets arrive. */
 export type Wire = { readonly bytes: number; readonly seen?: string | undefined }
 
 export type TunnelWatcher = {
   peers(): readonly PeerId[]
-  /** A packet waits for a tunnel. Repeated while it does. */
+  /** Called repeatedly while a packet waits for a tunnel to `peer`. */
   wanted(peer: PeerId): void
-  /** The kernel of that host has answered a probe, whether its peer runs or not. */
+  /** Called when the other host's kernel has answered a probe, which works even while its peer is down. */
   echoed(peer: PeerId, probe: Probe): void
   probed(peer: PeerId, path: TunnelPath): void
-  /** Of the mesh path, for `deliver` at that host. */
+  /** Called with a packet of the mesh path, which must be passed to `deliver` on the host `peer`. */
   packet(peer: PeerId, data: Uint8Array): void
-  /** The last router is gone. */
+  /** Called when the last router has been detached. */
   left(): void
 }
 
 export type TunnelDevices = {
-  /** `adopt` gets the tunnels that an earlier process has left, before any `apply` is done; it is not called without devices. */
+  /**
+   * Registers the watcher. If an earlier process has left devices, `adopt` gets their tunnels before any `apply`
+   * completes.
+   */
   watch(watcher: TunnelWatcher, adopt: (plans: TunnelPlan[]) => void): void
   hasRouters(): boolean
-  /** `plans` is read when the work begins. Without plans and routers the devices are removed, and there is no end. */
+  /**
+   * Makes the devices match `plans`, which is read when the work begins. Without plans and routers, the devices are
+   * removed and the result is undefined.
+   */
   apply(plans: () => readonly TunnelPlan[], done: Done<OwnEnd | undefined>): void
   probe(peer: PeerId, probe: Probe): void
   deliver(peer: PeerId, data: Uint8Array): void
-  /** Totals, which may begin again. */
+  /** Reads the total guest traffic for each host. The counters may restart from zero. */
   guestBytes(done: Done<ReadonlyMap<PeerId, GuestBytes>>): void
   wires(done: Done<ReadonlyMap<PeerId, Wire>>): void
 }

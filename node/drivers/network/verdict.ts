@@ -1,11 +1,12 @@
 /**
- * What a network's rules say of a new connection. The routers' nftables say the same.
+ * Evaluates a network's rules for a new connection. The routers' nftables must give the same result.
  *
  *   to                        matched by a rule to     if none matches
  *   an address of the subnet  its tags, or `any`       the network's default
  *   any other address         `internet` alone         allowed
  *
- * Clients of published ports and of a LAN's route have the tag `lan`. No rule concerns the gateway: DHCP, DNS, health checks, `vm ssh`.
+ * Clients of published ports and of a LAN's route have the tag `lan`. No rule concerns the gateway: DHCP, DNS, health
+ * checks, `vm ssh`.
  */
 import { overlaps } from '../../../protocols/ipv4.ts'
 import { gatewayOf, type NetworkRule } from '../../../protocols/networks.ts'
@@ -19,7 +20,7 @@ export type Connection = {
   readonly icmpType?: number | undefined
 }
 
-/** `rule`: the first one that matches, counted from 1. */
+/** The action for a connection. `rule` is the number of the first matching rule, counted from 1. */
 export type Verdict = { readonly action: NetworkRule['action']; readonly rule?: number }
 
 export function verdict(

@@ -1,4 +1,8 @@
-/** The power switch of a real host. Invariant: it sleeps only by the command that its own configuration names. */
+/**
+ * Puts a real host to sleep, and wakes other hosts.
+ *
+ * Invariant: a host sleeps only by the command that its own configuration names.
+ */
 import type { Config } from '../../base/config/config.ts'
 import type { PowerSwitch, Woken } from './power-switch.ts'
 

@@ -1,4 +1,4 @@
-/** Wake-on-LAN: finds and arms the cards of this host, and sends magic packets to the network of another one. */
+/** Wake-on-LAN: finds and arms the NICs of this host, and sends magic packets to another host's network. */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -11,21 +11,24 @@ import { type Card, MACS_MAX } from '../../state/sleep.ts'
 type Address = Pick<NetworkInterfaceInfo, 'address' | 'cidr' | 'internal' | 'mac' | 'netmask'> & {
   readonly name: string
 }
-/** Tests give their own. `sys`: the folder with one folder for each interface. */
+/** The host's network interfaces, which tests replace. `sys` is the sysfs folder with a subfolder for each interface. */
 export type Lan = { readonly addresses: readonly Address[]; readonly sys: string }
 
-/** Discard. A card looks for the pattern in any packet. */
+/** The discard port. A NIC looks for the magic pattern in any packet. */
 const PORT = 9
 
 const thisHost = (): Lan => ({
   sys: '/sys/class/net',
-  // `eth0:1` is a label of an address of eth0.
+  // Address labels such as `eth0:1` are reduced to their interface's name.
   addresses: Object.entries(networkInterfaces()).flatMap(([name, all = []]) =>
     all.map((each) => ({ ...each, name: name.replace(/:.*/, '') })),
   ),
 })
 
-/** @param named An interface, `off`, or `auto` for the one on the network of a neighbour. */
+/**
+ * Finds the address and the MAC addresses with which this host can be woken.
+ * @param named An interface, `off`, or `auto` for the interface on a neighbour's network.
+ */
 export function findCard(named: string, neighbours: readonly string[], lan = thisHost()): Card | undefined {
   if (named === 'off') return undefined
   const isWanted = (each: Address): boolean =>
@@ -39,7 +42,8 @@ export function findCard(named: string, neighbours: readonly string[], lan = thi
   const found =
     [...own.filter(isWanted), ...own].find(({ address }) => isIP(address) === 4) ?? own.find(isWanted)
   if (found === undefined) return undefined
-  // The card of a bond has the bond's address during a suspend, and its own after a power-off.
+  // Both MAC addresses are kept, because a bonded NIC has the bond's address during a suspend, and its own after a
+  // power-off.
   const macs = cardsOf(found, lan)
     .flatMap((each) => [read(lan, each, 'bonding_slave/perm_hwaddr'), read(lan, each, 'address')])
     .filter((mac) => mac.length === found.mac.length)
@@ -49,7 +53,10 @@ export function findCard(named: string, neighbours: readonly string[], lan = thi
   }
 }
 
-/** One card of several is enough. A virtual interface has nothing to arm. */
+/**
+ * Enables Wake-on-LAN on the physical NICs below an address, and fails only if all of them fail. Virtual interfaces are
+ * skipped.
+ */
 export async function arm({ address }: Card, lan = thisHost(), run = runProgram): Promise<void> {
   const cards = lan.addresses.flatMap((each) => (each.address === address ? cardsOf(each, lan) : []))
   const faults: string[] = []
@@ -61,7 +68,7 @@ export async function arm({ address }: Card, lan = thisHost(), run = runProgram)
   if (faults.length > 0 && faults.length === physical.length) throw new Error(faults[0])
 }
 
-/** This host's address on the network of another one, and the broadcast address there. */
+/** Returns this host's address on the network of `address`, and that network's broadcast address. */
 export function routeTo(address: string, lan = thisHost()): { from: string; to: string } | undefined {
   const own = lan.addresses.find((each) => contains(each, address))
   if (own === undefined) return undefined
@@ -97,9 +104,12 @@ function contains({ address, cidr }: Address, other: string): boolean {
   return subnet.check(other, family)
 }
 
-/** What lies below bridges, bonds and VLANs: the physical cards, or without any the ports that are not taps of guests. */
+/**
+ * Returns the physical NICs below a bridge, bond or VLAN. If there are none, returns the ports that are not guests'
+ * taps.
+ */
 function cardsOf({ mac, name }: Address, lan: Lan): string[] {
-  // /sys may show another network namespace.
+  // The MAC address is compared, because /sys may show another network namespace.
   if (read(lan, name, 'address') !== mac) return []
   const below = (upper: string): string[] => {
     const lower = readdirSync(join(lan.sys, upper)).filter((entry) => entry.startsWith('lower_'))

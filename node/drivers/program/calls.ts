@@ -17,15 +17,18 @@ import {
 } from './protocol.ts'
 
 export type Program = {
-  /** A program that fails lacks something. */
+  /** Asks the program for its abilities. A failure of the program is reported in `lacks`. */
   describe(): Promise<Description>
-  /** One report for each workload, in their order: `unknown` wherever the program gave none. */
+  /** Returns one report for each workload, in the same order. A workload that the program did not report is `unknown`. */
   inspect(workloads: readonly Subject[]): Promise<Report[]>
-  /** Rejects with the reason. */
+  /** Runs a verb of the program on a workload. Rejects with the reason if the program fails. */
   order(verb: Verb, workload: Subject, signal?: AbortSignal): Promise<unknown>
 }
 
-/** @param closed Ends the calls in progress. */
+/**
+ * Returns a client for the driver program at `path`.
+ * @param closed Aborts the calls in progress.
+ */
 export function programAt(path: string, closed = new AbortController().signal): Program {
   async function call<T>(verb: Verb, request: object, shape?: z.ZodType<T>, signal = closed): Promise<T> {
     try {
@@ -82,10 +85,13 @@ function parse<T>(output: string, shape: z.ZodType<T>): T {
 }
 
 const OTHERS_WRITE = 0o022
-/** In such a folder, as in /tmp, a user replaces only their own files. */
+/** In a sticky folder such as /tmp, users can replace only their own files. */
 const STICKY = 0o1000
 
-/** The path without links. Whoever may write a folder above the file, or above a link to it, may replace it. */
+/**
+ * Returns the program's real path, after checking that no other user can replace the program. That includes every
+ * folder above the file, or above a link to it.
+ */
 async function trusted(path: string): Promise<string> {
   const real = await realpath(path).catch(({ code }: NodeJS.ErrnoException) => {
     throw new Error(`the program ${path} ${code === 'ENOENT' ? 'does not exist' : `cannot be read: ${code}`}`)

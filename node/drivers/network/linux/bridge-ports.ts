@@ -1,4 +1,4 @@
-/** How a card becomes a port of a bridge of this host: which bridge, and in which VLANs. */
+/** Determines the bridge of this host that a NIC joins, and the VLANs of its port. */
 import { existsSync, readdirSync } from 'node:fs'
 import { textOf } from '../../../base/files.ts'
 import { vlanBridge, vlansIn } from '../../../vm/vlans.ts'
@@ -9,12 +9,15 @@ type Nic = Readonly<Partial<Record<'bridge' | 'trunks', string | undefined>>> & 
   readonly vlan?: number | undefined
 }
 
-/** `vlans`: for `bridge vlan`, each followed by `dev PORT`. */
+/** The settings of a bridge port. `vlans` are arguments for `bridge vlan`, to which the caller appends `dev PORT`. */
 export type BridgePort = { readonly bridge: string; readonly mtu: number; readonly vlans: readonly string[] }
 
 const numberIn = (bridge: string, file: string): number => Number(textOf(`/sys/class/net/${bridge}/${file}`))
 
-/** A bridge that does not keep VLANs apart carries all tags, so trunks need nothing there. `mtu` is 0 if there is no such bridge. */
+/**
+ * Returns the port settings for a NIC. A bridge without VLAN filtering carries all tags, so trunks need no setup there.
+ * `mtu` is 0 if the bridge does not exist.
+ */
 export function portOf({ bridge: named = '', trunks, vlan }: Nic): BridgePort {
   const isFiltering = filtersVlans(named)
   const bridge = isFiltering || vlan === undefined ? named : vlanBridge(named, vlan)
@@ -22,7 +25,7 @@ export function portOf({ bridge: named = '', trunks, vlan }: Nic): BridgePort {
   const vlans = [
     ...(vlan === undefined || untagged === 0 ? [] : [`del vid ${untagged}`]),
     ...vlansIn(trunks).map((range) => `add vid ${range}`),
-    // Last, because a trunk would make it tagged.
+    // The untagged VLAN is added last, because a trunk range that includes it would make it tagged.
     ...(vlan === undefined ? [] : [`add vid ${vlan} pvid untagged`]),
     ...(vlan === undefined && trunks !== undefined && untagged !== 0
       ? [`add vid ${untagged} pvid untagged`]
@@ -33,7 +36,7 @@ export function portOf({ bridge: named = '', trunks, vlan }: Nic): BridgePort {
 
 type Listed = { ifname: string; vlans: { vlan: number; vlanEnd?: number; flags?: string[] }[] }
 
-/** The VLANs that only guests of this host are in, so that their frames never leave it. */
+/** Returns the VLANs of a bridge that only guests are in, so that their frames never leave this host. */
 export async function strandedVlans(bridge: string): Promise<number[]> {
   const ports = [bridge, ...readdirSync(`/sys/class/net/${bridge}/brif`)]
   const all = (

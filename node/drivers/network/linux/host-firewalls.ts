@@ -1,4 +1,7 @@
-/** The firewalls of other programs on this host. Docker has a chain for the rules of others, which gets ours; the rest are only reported. */
+/**
+ * Handles the firewalls of other programs on this host. Godwit adds its rules to Docker's DOCKER-USER chain. Other
+ * firewalls are only reported.
+ */
 import { textOf } from '../../../base/files.ts'
 import { runProgram } from '../../../base/program.ts'
 import { type Firewall, firewallsIn } from '../firewalls.ts'
@@ -14,20 +17,27 @@ const TERMS = {
 }
 
 export async function hostFirewalls(): Promise<Firewall[]> {
-  // Otherwise the question would load its modules.
+  // iptables-legacy is run only if its filter table exists, because running it would load its kernel modules.
   const hasLegacy = textOf('/proc/net/ip_tables_names').includes('filter')
   const legacy = hasLegacy ? await runProgram(['iptables-legacy', '-S'], TERMS).catch(() => '') : ''
   return firewallsIn(legacy + (await run('nft', ['--terse', 'list', 'ruleset'])))
 }
 
-/** The packets that the table of a host which did not forward before has dropped. */
+/**
+ * Returns the number of packets that Godwit's forwarding table has dropped. That table exists on hosts where Godwit has
+ * turned forwarding on.
+ */
 export const droppedForwards = (): Promise<number> =>
   run('nft', ['list', 'table', 'ip', FORWARDING_TABLE]).then(
     (text) => Number(/counter packets (\d+)/.exec(text)?.[1] ?? 0),
     () => 0,
   )
 
-/** Docker drops all forwarding but its own. Its rules still judge what goes to its containers. @param tables As `nft list tables` prints them. */
+/**
+ * Adds or removes the rules that let routers' packets pass Docker's firewall, which drops all forwarding but its own.
+ * Docker's rules still apply to packets for its containers.
+ * @param tables The output of `nft list tables`.
+ */
 export async function passDocker(isWanted: boolean, tables: string): Promise<void> {
   if (!`${tables} ${textOf('/proc/net/ip_tables_names')}`.includes(' filter')) return
   const present = (await runProgram(['iptables', '-w', '-S'], TERMS).catch(() => '')).split('\n')

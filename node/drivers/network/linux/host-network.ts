@@ -1,4 +1,4 @@
-/** What routers read and change of their host's own network. */
+/** Reads and changes the host's own network settings for the routers. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { textOf } from '../../../base/files.ts'
 import { hostBridges } from '../bridges.ts'
@@ -10,17 +10,20 @@ import type { Namespace } from './namespace.ts'
 import { run } from './programs.ts'
 
 const SYSCTLS = '/proc/sys/net'
-/** Of Docker, Podman, libvirt, LXC and Incus. They may start after the peer, and would have turned forwarding on. */
+/**
+ * Matches the bridges of Docker, Podman, libvirt, LXC and Incus. Those programs may start after the peer, and would
+ * have turned forwarding on themselves.
+ */
 const MANAGED = /^((docker|podman|cni-podman|cni|virbr|lxcbr|lxdbr|incusbr)\d+|br-[0-9a-f]{12})$/
 export const FORWARDING_TABLE = 'godwit-forwarding'
 
-/** Devices of guests and routers. */
+/** Matches the network devices of Godwit's guests and routers. */
 const OWN = /^(gw[a-z]|tap\d)/
 
 const keyOf = (device: string): string => `ipv4/conf/${device}/forwarding`
 const sysctlOf = (key: string): string => textOf(`${SYSCTLS}/${key}`, 'utf8').trim()
 
-/** Does nothing where the kernel lacks the key. */
+/** Sets a sysctl below /proc/sys/net. It does nothing if the kernel lacks the key. */
 export function setSysctl(key: string, value: string): void {
   if (![value, ''].includes(sysctlOf(key))) writeFileSync(`${SYSCTLS}/${key}`, value)
 }
@@ -29,7 +32,7 @@ export const hostDevices = (): string[] => readdirSync(`${SYSCTLS}/ipv4/conf`)
 
 export const managedDevices = (): string[] => hostDevices().filter((name) => MANAGED.test(name))
 
-/** The ports at which programs of the host serve other machines. */
+/** Returns the ports on which programs of the host listen, except on loopback addresses. */
 export function servedPorts(protocol: 'tcp' | 'udp'): Set<number> {
   const sockets = ['', '6'].map((family) => textOf(`/proc/net/${protocol}${family}`, 'utf8')).join('')
   const listening = sockets.matchAll(
@@ -46,7 +49,10 @@ export function servedPorts(protocol: 'tcp' | 'udp'): Set<number> {
 export const hostBatch = (lines: readonly string[]): Promise<string> =>
   run('ip', ['-batch', '-'], `${lines.join('\n')}\n`)
 
-/** Through a file, because some versions of nft open /dev/stdin. */
+/**
+ * Loads an nftables ruleset from a file. Standard input is not used, because some versions of nft open /dev/stdin,
+ * which fails for a socket.
+ */
 export async function loadRuleset(file: string, text: string, inside?: Namespace): Promise<void> {
   writeFileSync(file, text, { mode: 0o600 })
   await run('nft', ['-f', file], '', inside?.enter)
@@ -54,7 +60,10 @@ export async function loadRuleset(file: string, text: string, inside?: Namespace
 
 /** Turns ip_forward on for the routers alone, and off again. A host that has it on is left as it is. */
 export class Forwarding {
-  /** Exists while this peer has turned it on, with the values that the kernel has overwritten for that. */
+  /**
+   * The file with the sysctl values that the kernel overwrote when this peer turned forwarding on. It exists until they
+   * are restored.
+   */
   readonly #file: string
   #loaded = ''
 
@@ -62,7 +71,10 @@ export class Forwarding {
     this.#file = file
   }
 
-  /** @param tables What `nft list tables` has just printed. */
+  /**
+   * Turns forwarding on, with a table that keeps the host from forwarding more than before between its other devices.
+   * @param tables The fresh output of `nft list tables`.
+   */
   async turnOn(tables?: string): Promise<void> {
     const devices = hostDevices().filter((name) => /^[\w.@-]+$/.test(name))
     if (sysctlOf('ipv4/ip_forward') === '0') {
@@ -83,12 +95,16 @@ export class Forwarding {
     setSysctl('ipv4/ip_forward', '1')
   }
 
-  /** False while a router of another peer of this host needs it. */
+  /**
+   * Restores the host's forwarding settings. Returns false if a router of another peer on this host still needs
+   * forwarding.
+   */
   async restore(): Promise<boolean> {
     const [before, devices] = [this.#before(), hostDevices()]
     if (before === undefined) return true
     if (devices.some((each) => VETH.test(each))) return false
-    // A program that has made a device since, such as a VPN, may have turned it on too.
+    // Forwarding stays on if another program, such as a VPN, has created a device since, because that program may rely
+    // on it.
     if (devices.every((each) => !MANAGED.test(each) && (keyOf(each) in before || OWN.test(each))))
       for (const [key, value] of Object.entries({ 'ipv4/ip_forward': '0', ...before })) setSysctl(key, value)
     await loadRuleset(`${this.#file}.nft`, noTable(FORWARDING_TABLE))

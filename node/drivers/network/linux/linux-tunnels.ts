@@ -1,7 +1,9 @@
 /**
- * Makes this host's devices match the plans of its tunnels. Its caller runs one method at a time (tunnels-on-demand.ts).
+ * Makes this host's devices match the plans of its tunnels. Its caller runs one method at a time
+ * (tunnels-on-demand.ts).
  *
- * Invariant: devices that are whole are adopted as they are. After a failure they are read again, and if any is missing all are made again.
+ * Invariant: intact devices are adopted as they are. After a failure they are read again, and if any is missing all are
+ * made again.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
@@ -32,7 +34,7 @@ import { type SpaceOptions, TunnelSpace } from './tunnel-space.ts'
 import { Vxlan } from './vxlan.ts'
 
 const ECHO = join(import.meta.dirname, 'echo.pl')
-/** IP and UDP, which WireGuard does not count. */
+/** The size of the outer IP and UDP headers, which WireGuard's counters leave out. */
 const HEADER_BYTES = { ipv4: 28, ipv6: 48 }
 
 const session = integer(0, 2 ** 53 - 1)
@@ -47,7 +49,7 @@ const savedPlan = record({
 })
 const saved = record({ displaced: text(64 * PEERS_MAX, 0), port: session, plans: list(savedPlan, PEERS_MAX) })
 
-/** What the devices have. */
+/** The current state of the tunnel devices. */
 type Found = {
   readonly space: TunnelSpace
   readonly own: OwnEnd
@@ -55,7 +57,7 @@ type Found = {
   readonly echo: Listener
   readonly peers: Record<TunnelPath, ReadonlyMap<string, WireguardPeer>>
   routes: ReadonlyMap<string, string>
-  /** Of the direct path at its last reading: bytes by key, and all packets. */
+  /** The direct path's byte counters by public key, at the last reading. `packets` is the device's total at that time. */
   bytes: Map<string, number>
   packets: number
 }
@@ -65,12 +67,12 @@ export class LinuxTunnels {
   readonly #watcher: TunnelWatcher
   readonly #file: string
   readonly #routers = new Map<string, { readonly vx: Vxlan; readonly replaced: () => void }>()
-  /** The endpoint of each host on the mesh path. */
+  /** For each host, the loopback socket that is its WireGuard endpoint when packets go over the mesh's connections. */
   readonly #loopbacks = new Map<PeerId, Socket>()
   #numbering = new Numbering([])
   #numbered = ''
   #space: TunnelSpace | undefined
-  /** `displaced` of the numbering that the devices have. */
+  /** The value of `Numbering.displaced` with which the devices were made. If it changes, tunnel addresses have changed. */
   #displaced = ''
   #found: Found | undefined
   #plans: readonly TunnelPlan[] = []
@@ -95,13 +97,16 @@ export class LinuxTunnels {
       this.#displaced = displaced
       return structuredClone(plans)
     } catch {
-      // The earlier process did not finish them.
+      // The earlier process did not finish setting up the devices, so nothing is adopted.
       this.#plans = []
       return []
     }
   }
 
-  /** Routers of an earlier process use the devices before they are attached again. */
+  /**
+   * Returns whether any router uses the tunnels. That includes routers of an earlier process that are not attached
+   * again yet.
+   */
   hasRouters(): boolean {
     return this.#routers.size > 0 || (!this.#hasDetached && this.#space?.hasVxlan() === true)
   }
@@ -169,7 +174,7 @@ export class LinuxTunnels {
     return wires
   }
 
-  /** Leaves the devices as they are. */
+  /** Closes this process's sockets and helpers, and leaves the devices as they are. */
   close(): void {
     this.#forget()
     for (const { vx } of this.#routers.values()) vx.close()
@@ -232,7 +237,8 @@ export class LinuxTunnels {
     }
     this.#plans = plans
     this.#written = written
-    // Not synced, as the devices end with the boot. Tunnels work on a full disk too.
+    // The plans are not synced, because a reboot removes the devices anyway. A failed write is ignored, so that tunnels
+    // work on a full disk.
     await writeFile(`${this.#file}.new`, written).then(
       () => rename(`${this.#file}.new`, this.#file),
       () => {},
@@ -262,7 +268,7 @@ export class LinuxTunnels {
     const ended = [...before].filter(
       ([key, each]) => path === 'direct' && after.get(key)?.session !== each.session,
     )
-    // The counts of a session end with it.
+    // The counters are read before a session is removed, because WireGuard discards them with it.
     if (ended.length > 0) await this.#count(found)
     for (const [key] of ended) found.bytes.delete(key)
     await found.space.set(path, wireguardChanges(before, after))
@@ -288,7 +294,10 @@ export class LinuxTunnels {
     return await vx.apply(space.namespace, this.addressOf(this.#options.self), new Set(routes.keys()))
   }
 
-  /** Only the device counts packets, so hosts share their headers by bytes. */
+  /**
+   * Adds each host's traffic since the last reading to `#wires`. Packets are counted only for the whole device, so
+   * header bytes are divided among hosts in proportion to their bytes.
+   */
   async #count(found: Found): Promise<void> {
     const { space } = found
     const { peers } = await space.read('direct')

@@ -1,4 +1,4 @@
-/** A program in a namespace whose lines this peer reads. */
+/** Runs a helper program in a network namespace, reads its output by lines, and restarts it when it exits. */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -16,7 +16,8 @@ export class Listener {
     this.#start = () => {
       const child = inside.spawn(program, args).on('close', () => {
         this.#child = undefined
-        // Without it no packet would open a tunnel. It cannot start in a namespace that is gone.
+        // The program is restarted, because without it no packet would open a tunnel. The restart fails silently if the
+        // namespace is gone.
         sleep(RESTART_MS, undefined, { ref: false })
           .then(() => this.ensure())
           .catch(() => {})
@@ -27,12 +28,12 @@ export class Listener {
     }
   }
 
-  /** Starts it, unless it runs. */
+  /** Starts the program, unless it is already running. */
   ensure(): void {
     if (!this.#isStopped) this.#child ??= this.#start()
   }
 
-  /** Dropped while the program does not read. */
+  /** Writes a line to the program. The line is dropped if the program is not reading its input. */
   write(line: string): void {
     if (this.#child?.stdin.writableNeedDrain === false) this.#child.stdin.write(`${line}\n`)
   }

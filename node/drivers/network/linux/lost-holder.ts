@@ -1,4 +1,7 @@
-/** Gives a router's namespace a new holder. Its guests cannot get other taps while they run, so a new namespace would cut them off. */
+/**
+ * Replaces the holder, the process that keeps a router's network namespace alive. Running guests cannot get new taps,
+ * so a new namespace would cut them off.
+ */
 import { existsSync, readdirSync, readlinkSync, renameSync } from 'node:fs'
 import { basename } from 'node:path'
 import { NICS_MAX } from '../../../../protocols/limits.ts'
@@ -7,7 +10,11 @@ import { namespaceDescriptor, tapDescriptor } from '../taps.ts'
 import { findDaemon, startDaemon, waitFor } from './namespace.ts'
 import { pathOf } from './programs.ts'
 
-/** Does nothing while the holder lives, or when nothing is left of the namespace. @param daemons The files of those inside. */
+/**
+ * Starts a new holder process in the router's namespace. It does nothing if the holder is alive, or if the namespace is
+ * gone.
+ * @param daemons The pid files of the daemons inside the namespace.
+ */
 export async function replaceLostHolder(
   file: string,
   daemons: readonly string[],
@@ -17,7 +24,8 @@ export async function replaceLostHolder(
   const survivor = (await Promise.all(daemons.map(findDaemon))).find((each) => each !== undefined)
   const path = survivor === undefined ? keptByGuest(taps) : `/proc/${survivor.pid}/ns/net`
   if (path === undefined) return
-  // Nobody may find it before it has left the host's namespace.
+  // The pid file gets its final name only after the process has left the host's namespace, so that it is not used too
+  // early.
   const { pid } = startDaemon(`${file}.new`, 'nsenter', [`--net=${path}`, pathOf('sleep'), 'infinity'])
   await waitFor('nsenter', () => readlinkSync(`/proc/${pid}/ns/net`) !== readlinkSync('/proc/self/ns/net'))
   renameSync(`${file}.new`, file)
@@ -29,7 +37,8 @@ function keptByGuest(taps: readonly string[]): string | undefined {
       const path = `/proc/${pid}/fd/${namespaceDescriptor(card)}`
       if (!existsSync(path)) continue
       const tap = /^iff:\s*(\S+)$/m.exec(textOf(`/proc/${pid}/fdinfo/${tapDescriptor(card)}`, 'utf8'))?.[1]
-      // Any user can make a tap of that name, but only in a user namespace of their own.
+      // The uid map is compared, because any user can create a tap of that name, but only in a user namespace of their
+      // own.
       if (
         taps.includes(tap ?? namedBy(pid, card)) &&
         textOf(`/proc/${pid}/uid_map`) === textOf('/proc/self/uid_map')
@@ -39,7 +48,10 @@ function keptByGuest(taps: readonly string[]): string | undefined {
   return undefined
 }
 
-/** In place of a tap, the supervisor of a container has a file of that name. Any user can make one, so only root's count. */
+/**
+ * Returns the name of the file that a container's supervisor keeps open instead of a tap. Any user could create such a
+ * file, so only root's processes count.
+ */
 function namedBy(pid: string, card: number): string {
   const path = `/proc/${pid}/fd/${tapDescriptor(card)}`
   const isRoot = /^Uid:\s0\s/m.test(textOf(`/proc/${pid}/status`, 'utf8'))

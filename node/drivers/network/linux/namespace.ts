@@ -1,6 +1,6 @@
 /**
- * Network namespaces and daemons that outlive the peer. Each is found again through a file that names its process. A process holds a
- * namespace, and no mount, because the peer may have a mount namespace of its own.
+ * Network namespaces and daemons that outlive the peer. Each is found again through a pid file. A namespace is kept
+ * alive by a process, its holder, and not by a bind mount, because the peer may have a mount namespace of its own.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { mkdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,12 +10,12 @@ import { textOf } from '../../../base/files.ts'
 import { isAlive, type ProcessId, signalProcess, statFields } from '../../../base/processes.ts'
 import { ENVIRONMENT, pathOf, type Program, run, setupFailure } from './programs.ts'
 
-/** For a process to start or to end, on a busy small host. */
+/** The timeout for a process to start or to end, on a small, busy host. */
 const PROCESS_MS = 15_000
 const LOOK_MS = 5
 
 export class Namespace {
-  /** Of the holder: for `ip link set DEVICE netns PID`. */
+  /** The pid of the process that holds the namespace, for `ip link set DEVICE netns PID`. */
   readonly pid: number
   readonly #holder: ProcessId
   readonly #file: string
@@ -31,12 +31,13 @@ export class Namespace {
     return holder && new Namespace(file, holder)
   }
 
-  /** Finds it, or makes one that has only its loopback device. */
+  /** Finds the namespace, or creates one that has only its loopback device. */
   static async open(file: string): Promise<Namespace> {
     const found = await Namespace.find(file)
     if (found !== undefined) return found
     const holder = startDaemon(file, 'unshare', ['--net', pathOf('sleep'), 'infinity'])
-    // Until then a command for the namespace would change the host's own network.
+    // Waits until the holder has left the host's namespace. Before that, a command for the new namespace would change
+    // the host's own network.
     await waitFor('unshare', async () => {
       if (!(await isAlive(holder))) throw setupFailure('unshare', 'only root can make a network namespace')
       return readlinkSync(`/proc/${holder.pid}/ns/net`) !== readlinkSync('/proc/self/ns/net')
@@ -46,7 +47,10 @@ export class Namespace {
     return made
   }
 
-  /** The words before a command that runs inside. Throws once the holder has ended: its pid may be that of a process of the host. */
+  /**
+   * The command prefix that enters this namespace. It throws if the holder has ended, because a process of the host may
+   * have reused its pid.
+   */
   get enter(): string[] {
     if (startTimeOf(this.pid) !== this.#holder.startTime)
       throw setupFailure('nsenter', 'the network namespace is gone')
@@ -57,7 +61,10 @@ export class Namespace {
     return isAlive(this.#holder)
   }
 
-  /** Sent and received by a device; undefined if there is none. Runs no program. */
+  /**
+   * Returns the total of packets that a device has sent and received, or undefined if the device does not exist. It
+   * only reads /proc.
+   */
   packetsOf(device: string): number | undefined {
     const rows = textOf(`/proc/${this.pid}/net/dev`)
       .split('\n')
@@ -70,18 +77,21 @@ export class Namespace {
     return await run(program, args, input, this.enter)
   }
 
-  /** Ends at the first line that fails. */
+  /** Runs a batch of commands in the namespace, and stops at the first line that fails. */
   async batch(program: 'ip' | 'bridge' | 'tc', lines: readonly string[]): Promise<void> {
     if (lines.length > 0) await this.run(program, ['-batch', '-'], `${lines.join('\n')}\n`)
   }
 
-  /** Keys are paths below /proc/sys/net, such as `ipv4/ip_forward`. */
+  /** Sets sysctls in the namespace. Keys are paths below /proc/sys/net, such as `ipv4/ip_forward`. */
   async sysctl(values: Readonly<Record<string, number>>): Promise<void> {
     const lines = Object.entries(values).map(([key, value]) => `echo ${value} >/proc/sys/net/${key}`)
     await this.run('sh', ['-ec', lines.join('\n')])
   }
 
-  /** A program that ends with the peer. A failure to start shows as its `close`. */
+  /**
+   * Starts a program in the namespace that is killed when the peer ends. A failure to start appears as its `close`
+   * event.
+   */
   spawn(program: Program, args: readonly string[]): ChildProcessWithoutNullStreams {
     const words = ['--pdeathsig', 'KILL', ...this.enter, pathOf(program), ...args]
     const child = spawn(pathOf('setpriv'), words, { env: ENVIRONMENT })
@@ -89,13 +99,19 @@ export class Namespace {
     return child
   }
 
-  /** Its devices go with the last process inside, so stop those too. */
+  /**
+   * Stops the holder. The namespace and its devices disappear only with the last process inside, so the caller must
+   * stop the other processes too.
+   */
   remove(): Promise<void> {
     return stopDaemon(this.#file)
   }
 }
 
-/** The program must stay in the foreground. `file` gets its pid, its start time and the id of this boot. */
+/**
+ * Starts a program that outlives the peer. The program must not daemonise itself. `file` gets its pid, its start time
+ * and the id of this boot.
+ */
 export function startDaemon(
   file: string,
   program: Program,
@@ -111,7 +127,7 @@ export function startDaemon(
   try {
     writeFileSync(file, `${id.pid} ${id.startTime} ${bootId()}`)
   } catch (error) {
-    // Nobody would find it again.
+    // The process is killed, because without its pid file it could never be found again.
     child.kill('SIGKILL')
     throw error
   }
@@ -124,7 +140,7 @@ export async function findDaemon(file: string): Promise<ProcessId | undefined> {
   return boot === bootId() && (await isAlive(id)) ? id : undefined
 }
 
-/** Resolves once it has ended. */
+/** Stops the daemon of a pid file, and resolves once it has ended. */
 export async function stopDaemon(file: string): Promise<void> {
   const id = await findDaemon(file)
   if (id !== undefined) {
@@ -134,7 +150,10 @@ export async function stopDaemon(file: string): Promise<void> {
   rmSync(file, { force: true })
 }
 
-/** @throws GodwitError NETWORK_SETUP after PROCESS_MS. */
+/**
+ * Polls until `isReady` is true.
+ * @throws GodwitError NETWORK_SETUP after PROCESS_MS.
+ */
 export async function waitFor(program: Program, isReady: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = performance.now() + PROCESS_MS
   while (!(await isReady())) {

@@ -1,9 +1,15 @@
-/** Sends a ping, a SYN or an empty datagram from a router to one of its guests. Node has no raw sockets, and cannot enter a namespace. */
+/**
+ * Sends a ping, a SYN or an empty datagram from a router to one of its guests. It uses Perl, because Node has no raw
+ * sockets, and cannot enter a namespace.
+ */
 import type { Echo, Probe } from '../router.ts'
 import type { Namespace } from './namespace.ts'
 import { setupFailure } from './programs.ts'
 
-/** Three tries of a second: a guest limits the rate of its ICMP errors. `select` is the only fine clock that perl-base has. */
+/**
+ * The script tries three times for one second each, because a guest rate-limits its ICMP errors. It measures time with
+ * `select`, the only precise clock in perl-base.
+ */
 const SCRIPT = String.raw`
 use Socket; use Fcntl;
 my ($address, $protocol, $port) = @ARGV;

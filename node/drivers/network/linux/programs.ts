@@ -23,13 +23,13 @@ export const PACKAGES = {
 
 export type Program = keyof typeof PACKAGES
 
-/** Searched before PATH, which may lack them, or have an npm package's `nft`. */
+/** These folders are searched before PATH, which may lack them, or may have an npm package's `nft`. */
 const SYSTEM_FOLDERS = ['/usr/local/sbin', '/usr/sbin', '/sbin']
-/** 10,000 routes load in a second; a busy small host may take many times that. */
+/** The timeout of a program. 10,000 routes load in a second, but a small, busy host may take many times that. */
 const RUN_MS = 30_000
-/** Enough for the routes of a full /16 as JSON. */
+/** The output limit, enough for the routes of a full /16 as JSON. */
 const OUTPUT_BYTES_MAX = 32 * 1024 * 1024
-/** The peer's own environment may hold secrets. */
+/** Programs get this minimal environment, because the peer's own may hold secrets. */
 export const ENVIRONMENT = { PATH: process.env['PATH'], LC_ALL: 'C' }
 
 export const findProgram = (program: Program): string | undefined =>
@@ -38,7 +38,10 @@ export const findProgram = (program: Program): string | undefined =>
     .map((folder) => join(folder, program))
     .find((path) => existsSync(path))
 
-/** @throws GodwitError TOOL_MISSING */
+/**
+ * Returns the absolute path of a program.
+ * @throws GodwitError TOOL_MISSING
+ */
 export function pathOf(program: Program): string {
   const path = findProgram(program)
   if (path !== undefined) return path
@@ -46,9 +49,10 @@ export function pathOf(program: Program): string {
 }
 
 /**
- * Resolves with the standard output. `input` arrives through a socket, which a program can read as `-` but cannot open as /dev/stdin.
+ * Runs a program, and resolves with its standard output. `input` arrives through a socket, which a program can read as
+ * `-` but cannot open as /dev/stdin.
  *
- * @param before The command that runs it, such as nsenter with its arguments.
+ * @param before A command prefix, such as nsenter with its arguments.
  * @throws GodwitError TOOL_MISSING; NETWORK_SETUP unless it ends with status 0.
  */
 export async function run(

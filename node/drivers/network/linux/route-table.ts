@@ -1,15 +1,24 @@
-/** The routes of a router. They go through an `ip` that keeps running, because to start one takes much of a guest's pause. */
+/**
+ * Maintains the routes of a router. Changes go through a long-running `ip -batch`, because starting `ip` would add much
+ * to a moving guest's downtime.
+ */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { ROUTE_PROTOCOL, routeChanges, routeKey, type Routes } from '../render/batches.ts'
 import type { Namespace } from './namespace.ts'
 import { setupFailure } from './programs.ts'
 
-/** `ip` confirms nothing, but complains of this word once it has run the lines before. */
+/**
+ * An invalid command that serves as a barrier. `ip` confirms nothing, but its error about this word shows that it has
+ * run all earlier lines.
+ */
 const MARK = 'godwit-mark'
-/** The kernel removes routes with their device. */
+/**
+ * The errors of `ip` that are ignored. A route may already be gone, because the kernel removes routes with their
+ * device.
+ */
 const HARMLESS = /^Command failed|No such process/
-/** 10,000 routes load in a second; a busy small host may take many times that. */
+/** The timeout for `ip` to catch up. 10,000 routes load in a second, but a small, busy host may take many times that. */
 const ANSWER_MS = 30_000
 
 export class RouteTable {
@@ -37,7 +46,10 @@ export class RouteTable {
     )
   }
 
-  /** @param keys Only these routes change; by default all. */
+  /**
+   * Sends the changes that lead to the wanted routes, without waiting for them.
+   * @param keys Only these routes change. By default all routes do.
+   */
   set(wanted: Routes, keys?: readonly string[]): void {
     const present = new Map(
       keys?.filter((key) => this.#present.has(key)).map((key) => [key, 'unknown']) ?? this.#present,
@@ -49,7 +61,10 @@ export class RouteTable {
     for (const [key, to] of wanted) this.#present.set(key, to)
   }
 
-  /** One call at a time. @throws GodwitError if a route was refused; the table has to be opened again. */
+  /**
+   * Waits until `ip` has applied all changes. Calls must not overlap.
+   * @throws GodwitError if a route was refused. The table must then be opened again.
+   */
   async settled(): Promise<void> {
     if (this.#why === undefined) {
       const timer = setTimeout(() => this.#ip.kill('SIGKILL'), ANSWER_MS)
@@ -62,7 +77,7 @@ export class RouteTable {
     if (this.#why !== undefined) throw setupFailure('ip', this.#why)
   }
 
-  /** Before a device is made again under the same name: `ip` remembers their numbers. */
+  /** Restarts `ip`, which caches interface indexes. Call it before a device is recreated under the same name. */
   async forgetDevices(): Promise<void> {
     await this.settled()
     this.close()

@@ -1,5 +1,6 @@
 /**
- * One router on Linux. Routes and names follow a new plan at once; all else waits for `converge`, which runs a program only for a difference.
+ * One router on Linux. Routes and DNS names follow a new plan at once. Everything else waits for `converge`, which runs
+ * programs only for the parts that differ.
  *
  * Invariant: a tap that a guest has open is never removed, whatever the plan says. The guest could not get another one.
  */
@@ -29,15 +30,15 @@ import { RouteTable } from './route-table.ts'
 import type { Underlay } from './underlay.ts'
 import { addWireguard } from './wireguard.ts'
 
-/** For how long a guest counts as just moved: Linux waits as long for the answer to a datagram. */
+/** How long a guest counts as just moved. Linux's connection tracking waits this long for the answer to a datagram. */
 const MOVED_MS = 30_000
 
 export type RouterTerms = {
   readonly peer: PeerId
-  /** Has a folder for each router. */
+  /** The parent folder of all routers' folders. */
   readonly folder: string
   readonly underlay: Underlay
-  /** The private key of the laptops' device, in base64. */
+  /** Returns the private key of a network's WireGuard device for laptops, in base64. */
   readonly laptopSecret: (network: string) => string
 }
 
@@ -49,11 +50,11 @@ export class LinuxRouter {
   readonly #terms: RouterTerms
   readonly #onBroken: () => void
   readonly #published: () => readonly HostPort[]
-  /** What each part was last made from. */
+  /** The input from which each part of the router was last configured, so that unchanged parts are skipped. */
   readonly #applied = new Map<string, string>()
-  /** Until when, by address. */
+  /** The time until which each guest address counts as just moved. */
   readonly #moved = new Map<string, number>()
-  /** Taps that are to be made again, and whether as a veth. */
+  /** The taps that must be recreated, each with whether it becomes a veth pair. */
   readonly #renewed = new Map<string, boolean>()
   readonly #veths = new Set<string>()
   #plan: RouterPlan | undefined
@@ -62,12 +63,15 @@ export class LinuxRouter {
   #devices = new Set<string>()
   #dns: ProcessId | undefined
   #served: readonly VmId[] = []
-  /** Whether the fields above say what the kernel has. */
+  /** Whether this object's cached state matches the kernel's. */
   #isKnown = false
-  /** Why a way in is left out. */
+  /** Why a published port or the LAN route is left out, if it clashes with the host. */
   #clash: string | undefined
 
-  /** @param taken The addresses that other routers have on the host. @param published The ports of all of them. */
+  /**
+   * @param taken The link addresses that other routers have on the host.
+   * @param published Returns the published ports of all routers on the host.
+   */
   constructor(
     id: string,
     terms: RouterTerms,
@@ -83,7 +87,7 @@ export class LinuxRouter {
     this.wiring = wiringOf(terms.peer, id, textOf(this.#file('link')) || freeLink(terms.peer, id, others))
   }
 
-  /** Undefined: the router is to go. */
+  /** The wanted state of the router, or undefined if the router is to be removed. */
   get plan(): RouterPlan | undefined {
     return this.#plan
   }
@@ -111,7 +115,10 @@ export class LinuxRouter {
     this.#plan = steered(this.#plan, address, to)
   }
 
-  /** Before a guest starts. A container that did not start may have left its pair. */
+  /**
+   * Marks a guest's device for recreation before a start, if it is or must become a veth pair. A container that failed
+   * to start may have left its pair behind.
+   */
   prepare(vm: VmId, isVeth: boolean): void {
     const tap = tapOf(this.wiring, vm)
     if (isVeth || this.#veths.has(tap)) this.#renewed.set(tap, isVeth)
@@ -125,7 +132,7 @@ export class LinuxRouter {
     return { ...tap, end: batches.endOf(tap.name), address, gateway: gatewayOf(subnet) }
   }
 
-  /** Undefined until a guest would find everything that it needs. */
+  /** Returns a VM's tap, or undefined until the router is fully set up for that VM. */
   tapOf(vm: VmId): Tap | undefined {
     if (this.#namespace === undefined || !this.#served.includes(vm)) return undefined
     return { name: tapOf(this.wiring, vm), namespace: `/proc/${this.#namespace.pid}/ns/net` }
@@ -135,16 +142,20 @@ export class LinuxRouter {
     return this.#namespace === undefined ? '' : textOf(`/proc/${this.#namespace.pid}/net/dev`, 'utf8')
   }
 
-  /** One call at a time. @param tables What `nft list tables` has just printed on the host. */
+  /**
+   * Makes the kernel and the daemons match the plan. Calls must not overlap.
+   * @param tables The fresh output of `nft list tables` on the host.
+   */
   async converge(plan: RouterPlan, tables?: string): Promise<void> {
     if (tables?.includes(hostTableOf(this.wiring)) === false) this.#applied.delete('host')
     const wasKnown = this.#isKnown
-    // What somebody else has broken is no fault if it can be repaired.
+    // A failure is retried once with freshly read state, because damage by another program is no fault if it can be
+    // repaired.
     const namespace = await this.#serveGuests(plan).catch((error: unknown) => {
       if (wasKnown) return this.#serveGuests(plan)
       throw error
     })
-    // Guests start without these.
+    // The DNS forwarder and the laptops' device come last, because guests can start without them.
     await keepDnsmasq(
       this.#file('forwarder.pid'),
       forwarderConfig(this.wiring, textOf('/etc/resolv.conf', 'utf8')),
@@ -187,7 +198,7 @@ export class LinuxRouter {
     return this.#devices.values().every((name) => counters.includes(`${name}:`)) ? this.#namespace : undefined
   }
 
-  /** Makes the namespace, or learns what it has. */
+  /** Creates the router's namespace, or reads the state of the existing namespace. */
   async #adopt({ cards }: RouterPlan): Promise<Namespace> {
     this.close()
     this.#applied.clear()
@@ -208,7 +219,7 @@ export class LinuxRouter {
     })
     const links = await linksOf(namespace)
     const isUp = ({ flags }: Link): boolean => flags.includes('UP')
-    // A peer has ended while it made these.
+    // Devices that are down are deleted, because an earlier peer process ended while it was creating them.
     const unfinished = links.filter((link) => !isUp(link) && /^(tap|gwl|host$)/.test(link.ifname))
     await namespace.batch(
       'ip',
@@ -235,7 +246,7 @@ export class LinuxRouter {
     }
     setSysctl(`ipv6/conf/${wiring.veth}/disable_ipv6`, '1')
     setSysctl(`ipv4/conf/${wiring.veth}/forwarding`, '1')
-    // For published ports at 127.0.0.1. The host's table lets only answers through.
+    // route_localnet makes published ports work at 127.0.0.1. The host's nftables table lets only replies through.
     setSysctl(`ipv4/conf/${wiring.veth}/route_localnet`, '1')
     await hostBatch([...batches.hostEnd(wiring), `rule add ${batches.dialerRule(wiring)}`]).catch(
       unless(/File exists/),
@@ -264,7 +275,10 @@ export class LinuxRouter {
     await this.#once('host', outer, () => loadRuleset(this.#file('host.nft'), outer))
   }
 
-  /** A way in must not take over the host's own SSH or LAN. A port that is published stays so, or any user could close it. */
+  /**
+   * Returns the plan without ingress that would take over the host's own ports, such as SSH, or its LAN. A port that is
+   * already published stays published, or any local user could close it by listening on it.
+   */
   #withoutClashes(plan: RouterPlan): RouterPlan {
     const { entry, subnet } = plan
     this.#clash = undefined
@@ -287,7 +301,7 @@ export class LinuxRouter {
       const tap = tapOf(this.wiring, card.vm)
       return { tap, rateMbit: card.rateMbit, lines: batches.tapAddresses(tap, subnet, card) }
     })
-    // A card that came during this pass is in the plan of the next one.
+    // Only taps in this plan are recreated. A NIC that was added during this pass is handled by the next pass.
     const renewed = new Map(this.#renewed.entries().filter(([name]) => taps.some(({ tap }) => tap === name)))
     await this.#removeDevices(
       [...renewed.keys()].filter((tap) => this.#devices.has(tap)),
@@ -381,7 +395,7 @@ export class LinuxRouter {
     return batches.routesOf(plan, this.wiring, this.#devices, (host) => this.#terms.underlay.addressOf(host))
   }
 
-  /** Always from the newest plan, so that a slow `converge` undoes no `steer`. */
+  /** Sets the routes from the newest plan, so that a slow `converge` cannot undo a `steer`. */
   #setRoutes(): void {
     if (this.#plan !== undefined) this.#routes?.set(this.#routesOf(this.#plan))
   }
@@ -406,7 +420,7 @@ export class LinuxRouter {
     this.#applied.set(part, from)
   }
 
-  /** False if it stays for a guest that still uses it. */
+  /** Removes the router. With `sparesGuests` it keeps a router that a guest still uses, and returns false. */
   async remove(sparesGuests: boolean): Promise<boolean> {
     this.#served = []
     if (!existsSync(this.#file(''))) return true
@@ -428,14 +442,14 @@ export class LinuxRouter {
 
   async #removeVeth(): Promise<void> {
     const { veth } = this.wiring
-    // It may bind to the device.
+    // The DNS forwarder is stopped first, because it may be bound to the veth device.
     await stopDaemon(this.#file('forwarder.pid'))
-    // The kernel may be removing it with its namespace.
+    // A missing device is no error, because the kernel may be removing it together with its namespace.
     if (hostDevices().includes(veth))
       await hostBatch([`link delete ${veth}`]).catch(unless(/Cannot find device|No such device/))
   }
 
-  /** Leaves the router as it is. */
+  /** Ends this process's helper, and leaves the router running. */
   close(): void {
     this.#routes?.close()
     this.#routes = undefined

@@ -1,4 +1,7 @@
-/** The port to the routers (router.ts). It loads the adapter once there is a plan, or a router of an earlier process. */
+/**
+ * Implements the `Routers` interface (router.ts) lazily. It loads the Linux code only once there is a plan, or a router
+ * of an earlier process.
+ */
 import { createHmac, createPrivateKey, createPublicKey } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,14 +13,17 @@ import type { Taps } from '../taps.ts'
 import type { LinuxRouters } from './routers.ts'
 import type { Underlay } from './underlay.ts'
 
-/** A start may come before the plan that has its card. */
+/**
+ * How long and how often a starting guest polls for its NIC, because the start may come before the plan that has the
+ * NIC.
+ */
 const PLAN = { withinMs: 10_000, lookMs: 50 }
-/** Before the 32 bytes of an X25519 key, in PKCS #8. */
+/** The PKCS #8 prefix before the 32 bytes of an X25519 private key. */
 const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex')
 
 type Terms = {
   readonly peer: PeerId
-  /** The peer's secret. */
+  /** The peer's secret seed, from which the WireGuard keys for laptop access are derived. */
   readonly seed: Uint8Array
   readonly underlay: Underlay
 }
@@ -27,7 +33,8 @@ export function routersOnDemand({
   seed,
   underlay,
 }: Terms): Routers & Taps & { close(): Promise<void> } {
-  // Not in the data folder, which dnsmasq may not enter. Like the routers, it is gone after a boot.
+  // The routers' files are in /run, because dnsmasq may not enter the data folder. Like the routers, they are gone
+  // after a reboot.
   const folder = `/run/godwit-routers-${peer}`
   const secretOf = (network: string): Buffer =>
     createHmac('sha256', seed).update(`laptops ${network}`).digest()

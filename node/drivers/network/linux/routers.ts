@@ -13,11 +13,11 @@ import { whyNoRouters } from './needs.ts'
 import { run, setupFailure } from './programs.ts'
 import { LinuxRouter, type RouterTerms } from './router.ts'
 
-/** Such a pass only reads /proc. */
+/** The interval of repair passes. A pass that finds nothing wrong only reads /proc. */
 const REPAIR_MS = 2_000
-/** Between two looks for tables that the host's firewall has flushed, each of which starts a program. */
+/** The interval of checks for nftables tables that the host's firewall has flushed. Each check starts a program. */
 const TABLES_MS = 10_000
-/** Between two looks at all rules of the host, which may be many thousands. */
+/** The interval for reading all firewall rules of the host, which may be many thousands. */
 const FIREWALLS_MS = 60_000
 
 export class LinuxRouters {
@@ -41,7 +41,10 @@ export class LinuxRouters {
     for (const each of found) if (each.isDirectory()) this.#routerOf(each.name)
   }
 
-  /** A router whose plan is malformed keeps the one that it has. */
+  /**
+   * Applies the plans, and removes routers without a plan. A router whose new plan is malformed keeps its previous
+   * plan.
+   */
   async apply(plans: readonly RouterPlan[]): Promise<void> {
     for (const [id, router] of this.routers) if (!plans.some((plan) => plan.id === id)) router.want(undefined)
     this.#malformed = plans.flatMap((plan) => {
@@ -72,7 +75,7 @@ export class LinuxRouters {
     return [...failed, ...dropped].map((fault) => ({ ...fault, why: fault.why.slice(0, 380) }))
   }
 
-  /** The router that has made the card's device; undefined while no plan has the card. */
+  /** Sets up the device for a VM's NIC, and returns its router. Returns undefined while no plan has that NIC. */
   async serving(vm: VmId, network: string, isVeth: boolean): Promise<LinuxRouter | undefined> {
     const router = this.routers
       .values()
@@ -110,7 +113,7 @@ export class LinuxRouters {
     return router
   }
 
-  /** Resolves after a pass that has begun after the call. */
+  /** Schedules a pass over all routers. Resolves when a pass that began after this call has ended. */
   #pass(): Promise<void> {
     return (this.#next ??= this.#running =
       this.#running.then(async () => {
@@ -148,7 +151,10 @@ export class LinuxRouters {
     this.#faults = faults
   }
 
-  /** @returns The host's tables, when it is time to look at them. */
+  /**
+   * Prepares the host's folder, forwarding and firewall for routers.
+   * @returns The list of the host's nftables tables, if checking them is due.
+   */
   async #prepareHost(): Promise<string | undefined> {
     const { folder } = this.#terms
     if (!existsSync(folder)) {
@@ -165,7 +171,10 @@ export class LinuxRouters {
     return tables
   }
 
-  /** Never fails: a rule that cannot be added shows as a firewall that drops. */
+  /**
+   * Adds the rules for Docker, and looks for firewalls that drop the routers' packets. It never fails, because a rule
+   * that cannot be added shows up as such a firewall.
+   */
   async #meetFirewalls(tables: string): Promise<void> {
     await passDocker(true, tables).catch(() => {})
     const { atMs, whys } = this.#firewalls

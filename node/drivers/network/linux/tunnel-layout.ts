@@ -1,6 +1,6 @@
 /**
- * The addresses inside the tunnels, and what WireGuard is told of each host. A host has one number, and an address with it for each use.
- * Guests cannot have those: 240.0.0.0/4 is reserved.
+ * Computes the addresses inside the tunnels, and the WireGuard settings for each host. A host has one number, from
+ * which it gets an address for each use. These addresses cannot clash with guests', because 240.0.0.0/4 is reserved.
  */
 import { hash } from 'node:crypto'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -8,20 +8,26 @@ import { numberOf, printAddress } from '../../../../protocols/ipv4.ts'
 import type { TunnelPath } from '../../../../protocols/tunnel/messages.ts'
 import type { TunnelPlan } from '../tunnel-devices.ts'
 
-/** `guests`: of VXLAN, on any path. A path: of its probes. `transit`: of the ciphertext that a relay forwards. */
+/**
+ * The first octet of a host's address for each use. `guests` is for VXLAN on any path. `direct`, `relayed` and `mesh`
+ * are for the probes of those paths. `transit` is for the ciphertext that a relay forwards.
+ */
 export const OCTETS = { guests: 240, direct: 241, relayed: 242, mesh: 243, transit: 244 } as const
 export const VXLAN = { port: 4789, bytes: 50 }
-/** Inside the namespace. */
+/** The UDP port of the relayed path's WireGuard device, inside the tunnels' namespace. */
 export const RELAYED_PORT = 4715
-/** Below the 30 s for which most NATs remember a flow. */
+/** The keepalive interval is below the 30 s for which most NATs remember a flow. */
 const KEEPALIVE_SECONDS = 25
 
-/** Without the first and the last of a /8. */
+/** The count of host numbers: all addresses of a /8 except the first and the last. */
 const NUMBERS = 2 ** 24 - 2
 export const hashed = (id: string): number => 1 + (hash('sha256', id, 'buffer').readUInt32BE() % NUMBERS)
 
 export class Numbering {
-  /** Names the hosts that have not the number of their hash. While it is the same, no number has changed. */
+  /**
+   * The concatenated ids of the hosts whose hash collided, so that they got another number. While this text is
+   * unchanged, no host's number has changed.
+   */
   readonly displaced: string = ''
   readonly #numbers = new Map<PeerId, number>()
   readonly #peers = new Map<number, PeerId>()
@@ -44,19 +50,22 @@ export class Numbering {
   }
 }
 
-/** Of the `vx` of the host with that address. */
+/** Returns the MAC address of the VXLAN device `vx` on the host with this tunnel address. */
 export const macOf = (address: string): string =>
   ['02:67', ...address.split('.').map((octet) => Number(octet).toString(16).padStart(2, '0'))].join(':')
 
 export type WireguardPeer = {
   readonly session: number
-  /** Sorted, with commas. */
+  /** WireGuard's allowed IPs, sorted and separated by commas. */
   readonly allowed: string
   readonly keepalive: number
   readonly endpoint?: string | undefined
 }
 
-/** By key. A relay may send only from `transit` addresses, so it cannot speak for the guests of another host. */
+/**
+ * Returns the WireGuard peers of a path, by public key. A relay may forward only from `transit` addresses, so it cannot
+ * impersonate the guests of another host.
+ */
 export function wireguardPeers(
   path: TunnelPath,
   plans: readonly TunnelPlan[],
@@ -86,7 +95,10 @@ export function wireguardPeers(
   return peers
 }
 
-/** The words for `wg set`. What is right already is not named: WireGuard may have learnt a better endpoint. */
+/**
+ * Returns the arguments for `wg set`. Unchanged settings are left out, because WireGuard may have learnt a better
+ * endpoint.
+ */
 export function wireguardChanges(
   before: ReadonlyMap<string, WireguardPeer>,
   after: ReadonlyMap<string, WireguardPeer>,

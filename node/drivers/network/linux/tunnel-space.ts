@@ -1,4 +1,7 @@
-/** The namespace of this host's tunnels, with a WireGuard device for each path. Of the host itself it uses two UDP ports. */
+/**
+ * The namespace of this host's tunnels, with a WireGuard device for each path. In the host's own network it uses only
+ * two UDP ports.
+ */
 import { hash } from 'node:crypto'
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
@@ -18,9 +21,9 @@ import { type Numbering, OCTETS, RELAYED_PORT, VXLAN } from './tunnel-layout.ts'
 import { addWireguard } from './wireguard.ts'
 
 const INNER_MTU = NETWORK_MTU + VXLAN.bytes
-/** The direct path also carries the packets of the relayed one, with their headers and padding. */
+/** The direct path has a larger MTU, because it also carries the relayed path's packets with their headers and padding. */
 const MTUS = { direct: INNER_MTU + 62, relayed: INNER_MTU, mesh: INNER_MTU }
-/** All tunnels wait for it. */
+/** The timeout for resolving an endpoint's name. It is short, because changes to all tunnels wait for the lookup. */
 const LOOKUP_MS = 2_000
 
 const counters = (name: string): string =>
@@ -84,7 +87,8 @@ export class TunnelSpace {
   static async remove(options: SpaceOptions): Promise<void> {
     const space = await TunnelSpace.find(options)
     for (const path of PATHS) await stopDaemon(fileOf(options, path))
-    // The kernel would free the port of its device only some time after the namespace.
+    // The device is deleted explicitly, because the kernel would free its UDP port only some time after the namespace
+    // ends.
     await space?.namespace.batch('ip', [`link del ${space.deviceOf('direct')}`]).catch(() => {})
     await stopDaemon(fileOf(options, 'namespace'))
     rmSync(options.folder, { recursive: true, force: true })
@@ -94,12 +98,12 @@ export class TunnelSpace {
     return `${this.#prefix}${path[0]}`
   }
 
-  /** A device goes with its wireguard-go. */
+  /** Returns whether all WireGuard devices exist. A device disappears if its wireguard-go process dies. */
   isWhole(): boolean {
     return PATHS.every((path) => this.namespace.packetsOf(this.deviceOf(path)) !== undefined)
   }
 
-  /** Whether any router has its `vx`. */
+  /** Returns whether any router has a VXLAN device on these tunnels. */
   hasVxlan(): boolean {
     return isBound(this.namespace.pid, VXLAN.port)
   }
@@ -120,7 +124,10 @@ export class TunnelSpace {
     return { key: own[1] ?? '', port: Number(own[2]), peers }
   }
 
-  /** Leaves out an endpoint that is none: `wg` would ask the DNS for minutes, and then change nothing for any host. */
+  /**
+   * Runs `wg set`, without endpoints that are invalid or do not resolve. For those `wg` would retry DNS for minutes,
+   * and then change nothing for any host.
+   */
   async set(path: TunnelPath, words: readonly string[]): Promise<void> {
     if (words.length === 0) return
     const checked = words.map(async (word, at) => {
@@ -130,19 +137,22 @@ export class TunnelSpace {
     await this.namespace.run('wg', ['set', this.deviceOf(path), ...(await Promise.all(checked)).flat()])
   }
 
-  /** The device of each host that has a route. */
+  /** Returns the WireGuard device through which each host's address is routed. */
   async routes(): Promise<Map<string, string>> {
     const shown = await this.namespace.run('ip', ['route', 'show', 'root', `${OCTETS.guests}.0.0.0/8`])
     return new Map(shown.matchAll(/^(\S+) dev (\S+)/gm).map(([, host = '', device = '']) => [host, device]))
   }
 
-  /** Before the first VXLAN device. A host that only relays needs no nftables. */
+  /**
+   * Loads the nftables rules before the first VXLAN device is made. They are not loaded earlier, so that a host that
+   * only relays needs no nftables.
+   */
   async ensureRules(): Promise<void> {
     if (!this.#hasRules) await this.guestBytes().catch(() => this.namespace.run('nft', [RULES]))
     this.#hasRules = true
   }
 
-  /** By address: sent, and received. */
+  /** Returns two maps from a host's address to bytes of guest traffic: the bytes sent, and the bytes received. */
   async guestBytes(): Promise<Map<string, number>[]> {
     const [, ...sets] = (await this.namespace.run('nft', ['list', 'table', 'ip', 'tunnels'])).split('\tset ')
     return sets.map((set) => {

@@ -1,6 +1,6 @@
 /**
- * The device `vx` of one router. A host with a tunnel is a permanent neighbour. For any other the kernel queues the packets and reports a
- * miss, so the packet that opens a tunnel is not lost.
+ * Manages the VXLAN device `vx` of one router. A host with a tunnel is a permanent neighbour. For any other host the
+ * kernel queues the packets and reports a miss, so the packet that opens a tunnel is not lost.
  */
 import { IPV4 } from '../../../../protocols/ipv4.ts'
 import { NETWORK_MTU } from '../../../../protocols/networks.ts'
@@ -8,14 +8,14 @@ import { Listener } from './listener.ts'
 import type { Namespace } from './namespace.ts'
 import { hashed, macOf, VXLAN } from './tunnel-layout.ts'
 
-/** Packets wait for 15 s, which outlasts the restart of a peer. */
+/** With these neighbour settings the kernel queues packets for 15 s, which outlasts a restart of the peer. */
 const MISSES = { mcast_solicit: 0, ucast_solicit: 0, app_solicit: 60, retrans_time_ms: 250 }
 
 export class Vxlan {
   readonly router: Namespace
   readonly #network: string
   readonly #misses: Listener
-  /** Undefined: the device has to be set up and read. */
+  /** The addresses of the device's permanent neighbours, or undefined if the device must be set up and read first. */
   #neighbours: ReadonlySet<string> | undefined
 
   constructor(network: string, router: Namespace, missed: (address: string) => void) {
@@ -31,7 +31,10 @@ export class Vxlan {
     )
   }
 
-  /** `own`, `hosts`: addresses. Resolves with whether the device is new. */
+  /**
+   * Creates the device if needed, and makes `hosts` its neighbours. `own` and `hosts` are tunnel addresses. Resolves
+   * with whether the device is new.
+   */
   async apply(tunnels: Namespace, own: string, hosts: ReadonlySet<string>): Promise<boolean> {
     const { router } = this
     const isNew = router.packetsOf('vx') === undefined
@@ -62,7 +65,7 @@ export class Vxlan {
   }
 
   async remove(): Promise<void> {
-    // It goes by itself with either namespace.
+    // A failure is ignored, because the device disappears with the router's or the tunnels' namespace.
     await this.router.batch('ip', ['link del vx']).catch(() => {})
   }
 

@@ -1,21 +1,21 @@
-/** A router's devices and routes, as lines for `ip -batch`. Lines that are run again interrupt nothing. */
+/** Renders a router's devices and routes as lines for `ip -batch`. Running the lines again interrupts no traffic. */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { numberOf, rangeOf } from '../../../../protocols/ipv4.ts'
 import { gatewayOf, NETWORK_MTU } from '../../../../protocols/networks.ts'
 import type { RouterPlan } from '../router.ts'
 import { tapOf, type Wiring } from './wiring.ts'
 
-/** The same at every host, so a guest's ARP cache stays right when it moves. */
+/** The gateway has the same MAC address on every host, so a guest's ARP cache stays valid when the guest moves. */
 const GATEWAY_MAC = '02:67:77:00:00:01'
-/** Marks the routes of `routesOf`, so that they are found again. */
+/** The routing protocol number that marks the routes of `routesOf`, so that they can be found again. */
 export const ROUTE_PROTOCOL = '103'
-/** The table for packets from other hosts. */
+/** The routing table for packets from other hosts. */
 const ARRIVALS = '100'
 export const ARRIVALS_RULE = `pref 100 iif vx lookup ${ARRIVALS}`
-/** Packets that wait for an arriving guest: a pause of 300 ms at 140 Mbit/s. */
+/** The length of a tap's queue, where packets wait for an arriving guest. It covers a downtime of 300 ms at 140 Mbit/s. */
 const TAP_QUEUE = 4_096
 
-/** A new namespace inherits the host's values. */
+/** The sysctls of a router. All are set explicitly, because a new namespace inherits the host's values. */
 export const ROUTER_SYSCTLS = {
   'ipv4/ip_forward': 1,
   ...Object.fromEntries(
@@ -25,7 +25,7 @@ export const ROUTER_SYSCTLS = {
       accept_redirects: 0,
       accept_source_route: 0,
       proxy_arp: 0,
-      // ICMP errors of other routers come from the gateway's address.
+      // ICMP errors of other hosts' routers come from the gateway's address, which is also local here.
       accept_local: 1,
       // A tap without a guest must not swallow packets that another host can deliver.
       ignore_routes_with_linkdown: 1,
@@ -44,11 +44,17 @@ export const hostEnd = ({ dialer, host, router, veth }: Wiring): string[] => [
   `route replace default via ${router} dev ${veth} table ${numberOf(dialer)}`,
 ]
 
-/** `protocol kernel` keeps systemd-networkd from removing it. */
+/**
+ * Returns the policy rule for the host's connections to guests. `protocol kernel` keeps systemd-networkd from removing
+ * the rule.
+ */
 export const dialerRule = ({ dialer }: Wiring): string =>
   `pref 100 from ${dialer} lookup ${numberOf(dialer)} protocol kernel`
 
-/** With a metric of its own it replaces no route of the host. */
+/**
+ * Adds or removes the host's route to the network's subnet. The route has its own metric, so that it replaces no route
+ * of the host.
+ */
 export const lanRoute = ({ entry, subnet }: RouterPlan, { router, veth }: Wiring): string[] => [
   entry?.routesLan === true
     ? `route replace ${subnet} via ${router} dev ${veth} proto ${ROUTE_PROTOCOL} metric ${ROUTE_PROTOCOL}`
@@ -71,7 +77,10 @@ export const newTap = (tap: string, isVeth = false): string[] => [
   `link set ${tap} address ${GATEWAY_MAC} mtu ${NETWORK_MTU} txqueuelen ${TAP_QUEUE} up`,
 ]
 
-/** The neighbour is fixed, because a guest that has not arrived answers no ARP. */
+/**
+ * Sets a tap's gateway address and its guest's neighbour entry. The entry is permanent, because a guest that has not
+ * arrived yet answers no ARP.
+ */
 export const tapAddresses = (
   tap: string,
   subnet: string,
@@ -83,20 +92,23 @@ export const tapAddresses = (
 
 export const bytesPerSecond = (rateMbit: number): number => Math.round(rateMbit * 125_000)
 
-/** For `tc`: towards the guest. The ruleset limits the other direction. */
+/** Returns the `tc` line that limits the rate towards the guest. The nftables ruleset limits the other direction. */
 export function tapRate(tap: string, rateMbit: number): string {
   const rate = bytesPerSecond(rateMbit)
   const burst = Math.max(16_384, Math.round(rate / 50))
   return `qdisc replace dev ${tap} root tbf rate ${rate}bps burst ${burst} limit ${5 * burst + 65_536}`
 }
 
-/** Where packets go, by `ADDRESS table TABLE`. */
+/** The next hop of each route, keyed by `ADDRESS table TABLE`. */
 export type Routes = ReadonlyMap<string, string>
 
 export const routeKey = (address: string, table = 'main'): string => `${address} table ${table}`
 export const routeKeysOf = (address: string): string[] => [routeKey(address), routeKey(address, ARRIVALS)]
 
-/** @param devices Those that exist. Routes over others are left out. */
+/**
+ * Computes a router's routes from its plan.
+ * @param devices The devices that exist. Routes over other devices are left out.
+ */
 export function routesOf(
   { cards, entry, routes }: Pick<RouterPlan, 'cards' | 'entry' | 'routes'>,
   wiring: Wiring,
@@ -118,7 +130,10 @@ export function routesOf(
   return all
 }
 
-/** New routes come first, so that an arriving guest has one at every moment. */
+/**
+ * Returns the lines that turn the present routes into the wanted routes. New routes are added first, so that an
+ * arriving guest always has a route.
+ */
 export function routeChanges(present: Routes, wanted: Routes): string[] {
   const changed = [...wanted].filter(([key, to]) => present.get(key) !== to)
   const gone = [...present.keys()].filter((key) => !wanted.has(key))

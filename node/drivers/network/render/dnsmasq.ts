@@ -1,7 +1,7 @@
 /**
- * The files of a router's three dnsmasq.
+ * Renders the files of a router's three dnsmasq processes.
  *
- *   dhcp       restarts when the cards change, so that no old lease withholds an address from its next card
+ *   dhcp       restarts when the NICs change, so that no old lease withholds an address from its next NIC
  *   dns        never restarts, and reads the names again on SIGHUP
  *   forwarder  runs on the host, where a resolver on loopback or IPv6 can be reached, and follows /etc/resolv.conf
  */
@@ -22,10 +22,11 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
     'leasefile-ro',
     'dhcp-authoritative',
     'dhcp-ignore-clid',
-    // For a unicast it would overwrite the card's fixed neighbour.
+    // Replies are broadcast, because for a unicast reply dnsmasq would overwrite the NIC's permanent neighbour entry.
     'dhcp-broadcast',
     `dhcp-lease-max=${size}`,
-    // An address never changes, and the renewals of two cards with one MAC would refuse each other.
+    // Leases are infinite, because an address never changes, and the renewals of two NICs with the same MAC would
+    // conflict.
     `dhcp-range=${printAddress(first)},static,${printAddress(2 ** 32 - size)},infinite`,
     `dhcp-option=option:dns-server,${gatewayOf(subnet)}`,
     'dhcp-option=option:domain-name,internal',
@@ -33,7 +34,8 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
     `dhcp-option-force=option:mtu,${NETWORK_MTU}`,
     ...cards
       .flatMap(({ address, mac, name, vm }) => {
-        // By tap, because a fork has the MAC of its original. In dhcp-host a name such as `ignore` or `5m` would be a keyword.
+        // Guests are matched by tap, because a fork has the MAC of its original. The host name is a separate option,
+        // because in dhcp-host a name such as `ignore` or `5m` would be a keyword.
         const tag = `tag:${tapOf(wiring, vm)}`
         return [`dhcp-host=${mac},${tag},${address}`, `dhcp-option=${tag},12,"${name}"`]
       })
@@ -41,7 +43,7 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
   ])
 }
 
-/** Guests may not cache the names, or an unhealthy VM would stay in their answers. */
+/** Returns the DNS server's configuration. The TTL is 0, or an unhealthy VM would stay in guests' caches. */
 export const dnsConfig = (names: string, { host }: Wiring): string =>
   fileOf([
     'no-resolv',
@@ -51,7 +53,11 @@ export const dnsConfig = (names: string, { host }: Wiring): string =>
     `server=${host}#${FORWARDER_PORT}`,
   ])
 
-/** @param resolvers The text of /etc/resolv.conf. A change restarts dnsmasq, which would miss one of a file that is mounted. */
+/**
+ * Returns the configuration of the DNS forwarder on the host.
+ * @param resolvers The text of /etc/resolv.conf. Its hash is included so that a change restarts dnsmasq, which would
+ * not notice a change of a bind-mounted file.
+ */
 export const forwarderConfig = ({ host }: Wiring, resolvers: string): string =>
   fileOf([
     `port=${FORWARDER_PORT}`,
@@ -65,8 +71,9 @@ export const namesFile = ({ names }: RouterPlan): string =>
   fileOf(Object.entries(names).flatMap(([name, all]) => all.map((address) => `${address} ${name}`)))
 
 /**
- * No question for a name of the mesh leaves the router, so a site that is cut off answers at once, also that there is no IPv6 address. All
- * other names go to the LAN's server, which may have its own in .internal. That includes those below a short name, such as `app`.
+ * Returns the file that makes the mesh's names local. No query for them leaves the router, so a site that is cut off
+ * answers at once, even an AAAA query without a result. All other names go to the LAN's server, which may have its own
+ * names in .internal. That includes subdomains of a short name such as `app`.
  */
 export const localNamesFile = ({ names }: RouterPlan): string =>
   fileOf(

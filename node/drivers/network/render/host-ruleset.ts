@@ -1,4 +1,7 @@
-/** What routers add to their host's own nftables. The host's firewall still sees every packet, and may drop it. */
+/**
+ * Renders the tables that routers add to their host's own nftables. The host's firewall still sees every packet, and
+ * may drop it.
+ */
 import type { HostPort, RouterPlan } from '../router.ts'
 import { chain, hook, table, when } from './nftables.ts'
 import { FORWARDER_PORT, type Wiring } from './wiring.ts'
@@ -6,9 +9,10 @@ import { FORWARDER_PORT, type Wiring } from './wiring.ts'
 export const hostTableOf = ({ veth }: Wiring): string => `godwit-${veth}`
 
 /**
- * The host gives clients the entry's address, so every router judges them alike.
+ * Returns a router's table on the host. Clients from outside are source-NATed to the ingress address, so that every
+ * router applies the same rules to them.
  *
- * @param published The ports of all its routers. Its own guests are clients of them too.
+ * @param published The published ports of all routers on this host, which the host's own guests may use too.
  */
 export function hostRuleset(
   { entry, subnet }: RouterPlan,
@@ -18,7 +22,7 @@ export function hostRuleset(
   const { dialer, host, router } = wiring
   const [from, to] = [`iifname "${wiring.veth}"`, `oifname "${wiring.veth}"`]
   return table(hostTableOf(wiring), [
-    // Before NAT, which would hide that a port of a container is one of the host.
+    // This chain runs before DNAT, which would hide that a container's published port is a port of the host.
     hook('filter', 'prerouting', -150, [
       `${from} ct direction reply accept`,
       `${from} ip daddr ${host} meta l4proto { tcp, udp } th dport ${FORWARDER_PORT} accept`,
@@ -30,7 +34,8 @@ export function hostRuleset(
       `iifname != "lo" ip daddr ${host}/30 drop`,
       `iifname != "lo" ip saddr ${dialer} drop`,
     ]),
-    // Such a port may have lost its router, and got a program of the host.
+    // Guests must not reach the host itself at a published port. The port may have lost its router, and a program of
+    // the host may listen on it.
     hook(
       'filter',
       'input',
@@ -57,7 +62,7 @@ export function hostRuleset(
     hook('nat', 'prerouting', -100, [
       'ip daddr != { 127.0.0.0/8, 169.254.64.0/18 } fib daddr type local jump published',
     ]),
-    // Other loopback addresses stay the host's: its resolver may be at 127.0.0.53.
+    // Of the loopback addresses only 127.0.0.1 is redirected, because the host's resolver may be at 127.0.0.53.
     hook('nat', 'output', -100, [
       'ip daddr != 127.0.0.2-127.255.255.255 fib daddr type local jump published',
     ]),
@@ -69,15 +74,21 @@ export function hostRuleset(
 }
 
 type Devices = {
-  /** Those that the host had when its routers turned forwarding on. One of a later VPN is not among them. */
+  /**
+   * The devices that the host had when its routers turned forwarding on. A later device, such as a VPN's, is not among
+   * them.
+   */
   readonly earlier: readonly string[]
-  /** Those of them that have forwarded before. */
+  /** The earlier devices on which forwarding was already on. */
   readonly forwarding: readonly string[]
-  /** Bridges whose frames pass this hook (br_netfilter). */
+  /** The bridges whose frames pass the forward hook, because of br_netfilter. */
   readonly filtered: readonly string[]
 }
 
-/** For a host on which the routers have turned forwarding on. */
+/**
+ * Returns the table that drops new forwarding between the host's own devices, after the routers have turned forwarding
+ * on.
+ */
 export function forwardingRuleset(name: string, { earlier, filtered, forwarding }: Devices): string {
   const all = `{ ${earlier.map((each) => `"${each}"`).join(', ')} }`
   return table(name, [

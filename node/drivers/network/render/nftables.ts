@@ -1,11 +1,11 @@
-/** The syntax of `nft -f`. A file is one transaction, so no packet meets half a table. */
+/** Helpers for the syntax of `nft -f`. A file is one transaction, so no packet sees a half-loaded table. */
 
 export const when = (condition: boolean, ...lines: string[]): string[] => (condition ? lines : [])
 
 export const block = (head: string, lines: readonly string[]): string =>
   [`${head} {`, ...lines, '}'].join('\n')
 
-/** Also if there is none. */
+/** Returns the commands that delete a table. They succeed even if the table does not exist. */
 export const noTable = (name: string): string => `table ip ${name}\ndelete table ip ${name}\n`
 
 export const table = (name: string, parts: readonly string[]): string =>

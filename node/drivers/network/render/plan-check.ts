@@ -1,4 +1,4 @@
-/** The last check of the texts of a plan, before they enter commands and files that root runs. */
+/** Validates the strings of a router's plan a last time, before they go into commands and files that root runs. */
 import { IPV4, SUBNET } from '../../../../protocols/ipv4.ts'
 import type { RouterPlan } from '../router.ts'
 

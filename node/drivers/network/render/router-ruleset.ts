@@ -1,9 +1,9 @@
 /**
- * The nftables of a router. A connection is judged where it leaves the network: at the tap of its destination, or on its way to the
- * internet. The rules mean what `verdict` says (verdict.ts).
+ * Renders the nftables of a router. A connection is filtered where it leaves the network: at the tap of its
+ * destination, or on its way to the internet. The rules must give the same result as `verdict` (verdict.ts).
  *
- * Connection tracking does not move with a guest. So TCP is judged at its SYN alone, and a guest that has just moved here gets the answers to
- * datagrams that it may have sent.
+ * Connection tracking does not move with a guest. So TCP is filtered only at its SYN, and a guest that has just moved
+ * here gets the answers to datagrams that it may have sent.
  */
 import { gatewayOf, NETWORK_MTU, type NetworkRule } from '../../../../protocols/networks.ts'
 import type { HostPort, PublishedPort, RouterPlan } from '../router.ts'
@@ -11,21 +11,27 @@ import { bytesPerSecond } from './batches.ts'
 import { block, chain, hook, table, when } from './nftables.ts'
 import { tapOf, type Wiring } from './wiring.ts'
 
-/** Clouds serve credentials at link-local addresses. The last one has multicast and the tunnels. */
+/**
+ * The ranges that guests cannot reach as the internet. Clouds serve credentials at link-local addresses. 224.0.0.0/3
+ * covers multicast and the tunnels' addresses.
+ */
 const NOT_INTERNET = ['0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3']
-/** Clients on Linux and Windows take their ports from here on. */
+/** The lowest ephemeral port that clients on Linux and Windows use. */
 const CLIENT_PORT_MIN = 32_768
 const MSS = NETWORK_MTU - 40
-/** A guest hands over up to 64 KiB as one packet. */
+/** The burst of the rate limit, which must allow for a guest that sends up to 64 KiB as one packet. */
 const BURST_BYTES = 131_072
 const VERDICTS = { allow: 'accept', deny: 'drop' } as const
 
 type Facts = {
-  /** The host's own table closes them too, but its firewall may flush that. */
+  /**
+   * The host's addresses, which guests must not reach. The table on the host blocks them too, but the host's firewall
+   * may flush that table.
+   */
   readonly hostAddresses: readonly string[]
-  /** The ports that all routers of the host publish there. */
+  /** The ports that all routers of this host publish on the host. */
   readonly published: readonly HostPort[]
-  /** Of the guests that are arriving, or just have. */
+  /** The addresses of the guests that are arriving, or have just arrived. */
   readonly moved: readonly string[]
 }
 
@@ -55,7 +61,7 @@ export function routerRuleset(
       'meta l4proto tcp reject with tcp reset',
       'reject',
     ]),
-    // A request can name any address as its relay.
+    // DHCP replies may leave only through taps, because a request can name any address as its relay.
     hook('filter', 'output', 0, ['oifname != "tap*" udp sport 67 drop']),
     hook('filter', 'forward', 0, [
       `tcp flags & syn == syn tcp option maxseg size > ${MSS} tcp option maxseg size set ${MSS}`,
@@ -74,7 +80,7 @@ export function routerRuleset(
     ]),
     chain('outward', [
       'ct direction reply accept',
-      // NAT would leave it as it is.
+      // Invalid packets are dropped, because NAT would let them out untranslated.
       'ct state invalid drop',
       'iifname != "tap*" drop',
       ...published.map(({ port, protocol }) => `ip daddr @host ${protocol} dport ${port} goto internet`),
@@ -95,14 +101,17 @@ export function routerRuleset(
   ])
 }
 
-/** Before connection tracking, so that a forged packet leaves no trace there. */
+/**
+ * Returns the chain that drops forged source addresses and limits rates. It runs before connection tracking, so that a
+ * forged packet leaves no entry there.
+ */
 function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string {
   const limits = cards.flatMap(({ rateMbit, vm }) =>
     rateMbit === undefined
       ? []
       : `iifname "${tapOf(wiring, vm)}" limit rate over ${bytesPerSecond(rateMbit)} bytes/second burst ${BURST_BYTES} bytes drop`,
   )
-  // Not a map of verdicts, which loses packets while its table is replaced.
+  // This is a plain set, because a verdict map loses packets while its table is replaced.
   const own = cards.map(({ address, vm }) => `"${tapOf(wiring, vm)}" . ${address}`).sort()
   return hook('filter', 'prerouting', -300, [
     ...limits.sort(),
@@ -114,7 +123,7 @@ function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string {
 }
 
 function rules(plan: RouterPlan): string[] {
-  // Sets have numbers, because a tag may be a keyword.
+  // The tags' sets are named by number, because a tag may be an nftables keyword.
   const tags = [...new Set(plan.rules.flatMap(({ from, to }) => [from, to]))].filter(
     (tag) => tag !== 'any' && tag !== 'internet',
   )
@@ -140,7 +149,7 @@ function rules(plan: RouterPlan): string[] {
     ...tags.map((tag, at) => addressSet(`tag${at}`, (Object.hasOwn(plan.tags, tag) && plan.tags[tag]) || [])),
     chain('inside', [...inside.map(judge), VERDICTS[plan.default]]),
     chain('internet', possible.filter(({ to }) => to === 'internet').map(judge)),
-    // The mark lets a stream go on that the guest only listens to.
+    // The connection mark keeps a stream flowing even if the moved guest only listens to it.
     chain('answer', ['ct mark set 1', 'accept']),
     chain('answers', [
       ...answered.map((rule) => [...match(rule, 'ds'), answer[rule.action]].join(' ')),
@@ -149,7 +158,10 @@ function rules(plan: RouterPlan): string[] {
   ]
 }
 
-/** Without targets the packet reaches the router itself, which refuses it. */
+/**
+ * Returns the DNAT rule that spreads a published port over its targets, round-robin. Without targets the packet reaches
+ * the router itself, which rejects it.
+ */
 function spread({ port, protocol, targetPort, targets }: PublishedPort, { router }: Wiring): string[] {
   const turns = `numgen inc mod ${targets.length} map { ${targets.map((each, at) => `${at} : ${each}`).join(', ')} }`
   return when(

@@ -9,10 +9,16 @@ import { createHash } from 'node:crypto'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { numberOf, overlaps, printAddress, rangeOf } from '../../../../protocols/ipv4.ts'
 
-/** Link-local, so no LAN has them, and away from those of clouds' metadata and resolvers. Each router takes four. */
+/**
+ * The addresses for the links between routers and their host, of which each router takes four. They are link-local, so
+ * no LAN has them, and avoid the addresses of clouds' metadata services and resolvers.
+ */
 const LINKS = rangeOf('169.254.64.0/18')
 export const VETH = /^gwn[0-9a-f]{10}$/
-/** Of the host's forwarder of DNS. A resolver of the host may have port 53 of every address. */
+/**
+ * The port of the DNS forwarder on the host. It is not 53, because the host's resolver may listen there on every
+ * address.
+ */
 export const FORWARDER_PORT = 4_753
 
 export type Wiring = {
@@ -29,7 +35,10 @@ const digestOf = (text: string): string => createHash('sha256').update(text).dig
 
 export const tapOf = ({ veth }: Wiring, vm: VmId): string => `tap${digestOf(`${veth} ${vm}`)}`
 
-/** @param host Its address from `freeLink`. */
+/**
+ * Derives the device names and link addresses of a router.
+ * @param host The host's address on the link, from `freeLink`.
+ */
 export function wiringOf(peer: PeerId, network: string, host: string): Wiring {
   const [id, first] = [digestOf(`${peer} ${network}`), numberOf(host)]
   return {
