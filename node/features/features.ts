@@ -1,4 +1,7 @@
-/** All features. A peer loads one at the first request that it answers, or once its loops may have work (loader.ts). */
+/**
+ * Lists all features. A peer loads a feature at the first request for it, or once the feature's loops may have work
+ * (loader.ts).
+ */
 import { isDeepStrictEqual } from 'node:util'
 import type { Module } from '../ports.ts'
 import type { JobKind } from '../rpc/job-kinds.ts'
@@ -11,11 +14,17 @@ import type { Context } from './context.ts'
 
 export type FeatureRow = {
   readonly load: Module<{ FEATURE: Feature<Context> }>
-  /** Its requests. `vm` stands for `vm.list`, `vm.start` and so on, unless another feature names one more exactly. */
+  /**
+   * The requests that the feature handles, as prefixes. `vm` covers `vm.list`, `vm.start` and so on, unless another
+   * feature has a longer match.
+   */
   readonly answers: readonly string[]
-  /** Whether its loops may have work. It is asked after each change, and must not import the feature. */
+  /**
+   * Returns whether the feature's loops may have work. It is called after each change of state, and must not import the
+   * feature.
+   */
   readonly isUsed?: (context: Context) => boolean
-  /** The kinds of its `interruptedJobs`. */
+  /** The kinds of jobs that the feature resumes after a restart, which are the keys of its `interruptedJobs`. */
   readonly resumes?: readonly JobKind[]
 }
 

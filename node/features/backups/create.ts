@@ -1,7 +1,8 @@
 /**
- * `vm backup`: the peer that has the place asks the VM's host for a point, downloads what it lacks of it, and writes it.
+ * Implements `vm backup`. The peer that has the repository asks the VM's host for a recovery point, downloads the
+ * chunks that it lacks, and writes the backup.
  *
- * It keeps the newest point of a VM of another host, so that the next backup downloads only what has changed.
+ * For a VM of another host, the peer keeps the newest point, so that the next backup downloads only the changes.
  */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -22,17 +23,20 @@ import type { Context, Handlers } from './context.ts'
 
 /** How long the point of a backup stays on the VM's host if another peer writes the backup, and may still be downloading the point. */
 const POINT_KEEP_MS = 6 * 3_600_000
-/** Only for a request that is lost: the host gives up a capture that stalls. */
+/**
+ * The timeout for a capture on another host. It matters only if the request is lost, because the host itself aborts a
+ * capture that stalls.
+ */
 const CAPTURE_MS = 7 * 86_400_000
-/** Between two questions to the host about its capture. */
+/** The interval at which the VM's host is polled for the progress of its capture. */
 const LOOK_MS = 5_000
-/** Without an answer to one of them. */
+/** The backup fails when the VM's host has answered no progress poll for this long. */
 const SILENT_MS = 600_000
 
 export const BACKUP_CREATION = {
   *'backup.create'(context, { params }) {
     const { atMs, name, path } = params
-    // A peer without backups refuses before it captures anything.
+    // This call throws on a peer without backup support, before anything is captured.
     repositoryAt(context, path)
     if (params.point === undefined && atMs === undefined) {
       const vm = yield* requireVm(context, name)
@@ -55,7 +59,7 @@ export const BACKUP_CREATION = {
 
 const orderOf = (freeze = true): Order => ({ cause: 'backup', keepMs: POINT_KEEP_MS, moment: { freeze } })
 
-/** Makes a new point of the VM. All of it is on this peer until the job ends. */
+/** Makes a new recovery point of the VM, and keeps all of its data on this peer until the job ends. */
 export function* capture(context: Context, job: Job, vm: VmId, freeze = true): Routine<Point> {
   if (context.vms.grantOf(vm) === undefined) return yield* captureAtHost(context, job, vm, freeze)
   const point = yield* captureSoon(context, job, vm, orderOf(freeze))
@@ -81,7 +85,7 @@ function* captureAtHost(context: Context, job: Job, vm: VmId, freeze: boolean): 
 
 function* followCapture(context: Context, job: Job, host: PeerId, vm: VmId, freeze: boolean): Routine<Point> {
   const { clock } = context.ports
-  // An older host does not know the key.
+  // `freeze` is sent only when it is false, because hosts of older releases do not know that parameter.
   const params = { name: vm, ...(!freeze && { freeze }) }
   const capturing = yield* spawn(ask(context, host, 'backup.capture', params, { timeoutMs: CAPTURE_MS }))
   for (let heardMs = clock.nowMs(); ;) {

@@ -1,9 +1,10 @@
 /**
  * A drill shows that a backup can be restored:
  *
- *   read all of it from the place ─▶ start it as a VM without a network ─▶ run its check ─▶ delete that VM ─▶ note the result in the place
+ *   read all of it from the repository ─▶ start it as a VM without a network ─▶ run its check ─▶ delete that VM ─▶ store the result
  *
- * The VM's name comes from the job, so that it is also deleted after a restart of this peer (`endInterruptedDrill`).
+ * The test VM's name is derived from the job's id, so that the VM can be deleted even after a restart of this peer
+ * (`endInterruptedDrill`).
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -23,15 +24,21 @@ import { findBackup } from './selection.ts'
 import { verify } from './upkeep.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** For a guest to boot, recover its file systems and its database, and pass its check. */
+/** The time that a drill's guest gets to boot, recover its file systems and database, and pass its check. */
 const CHECK_MS = 10 * 60_000
-/** How long a guest without a check has to run. */
+/** The time for which a guest without a check must keep running to pass the drill. */
 const RUN_MS = 20_000
 const AGAIN_MS = 2_000
-/** For a site to get room or a majority again. */
+/**
+ * The retry interval and time limit for deleting a drill's VMs. They give the site time to regain disk space or a
+ * majority.
+ */
 const CLEAN_UP = { everyMs: 10_000, forMs: 86_400_000 }
 
-/** A slow leader may carry out a creation after the drill has given up waiting for it. */
+/**
+ * The number of checks for a drill's VM that appears late. A slow leader may create the VM after the drill has stopped
+ * waiting for it.
+ */
 const LATE_LOOKS = 12
 
 type Order = { readonly path: string; readonly check?: string | undefined }
@@ -55,7 +62,7 @@ export function* drill(context: Context, job: Job, backup: Backup, order: Order)
   if (outcome.ok) events.record('drill-passed', { vm, name, place, point })
   else events.record('drill-failed', { vm, name, place, point, why })
   context.backupTurns.drilled(vm, place, why)
-  // A place that cannot be written only makes the next drill come early.
+  // A failure to store the result in the repository is ignored. It only makes the next drill come early.
   yield* attempt(repositoryAt(context, place).noteDrill(vm, { point, atMs: Math.round(clock.wallMs()), why }))
   must(outcome)
   return { ...describePoint(backup.point), passed: passedText(checks) }
@@ -64,7 +71,7 @@ export function* drill(context: Context, job: Job, backup: Backup, order: Order)
 function* testBackup(context: Context, job: Job, place: string, backup: Backup, checks: string[]): Routine {
   const { point } = backup
   refuseIf(whyNotRestored(context, point))
-  // Reading alone would skip the chunks that this peer has.
+  // The backup is verified first, because `readBackup` skips the chunks that this peer already has.
   yield* verify(context, job, place, { backups: [backup], unreadable: [] })
   yield* readBackup(context, job, place, backup)
   let deleted: Outcome<void>
@@ -83,8 +90,9 @@ export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): str
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
 /**
- * What has failed a drill often fails the deletion of its VMs too. The job lasts until they are gone, because no other would delete them.
- * A job that is cancelled ends at once, and the attempts go on without it.
+ * Deletes a drill's VMs, with retries, because the cause of a failed drill often fails the deletion too. The job lasts
+ * until the VMs are gone, because nothing else would delete them. A cancelled job ends at once, and the retries
+ * continue in the background.
  */
 export function* cleanUpDrill(context: Context, job: Job): Routine {
   const { clock } = context.ports
@@ -122,7 +130,7 @@ function* deleteLateVms(context: Context, id: string): Routine {
   }
 }
 
-/** Deletes all VMs of the drill with this job id. @returns How many there were. */
+/** Deletes all VMs of the drill with this job id, and returns their number. */
 function* deleteDrillVms(context: Context, id: string): Routine<number> {
   yield* catchUp(context, 'site')
   const names = drillVms(context, id)
@@ -142,7 +150,7 @@ export function passedText(checks: readonly string[]): string {
   return checks.length === 1 ? 'its check' : 'its checks'
 }
 
-/** Waits until all checks pass. Without any, the guest has to keep running for a while. */
+/** Waits until all checks of a drill's VM pass. If there are no checks, the guest must keep running for RUN_MS. */
 export function* watchDrillVm(
   context: Context,
   job: Job,

@@ -1,6 +1,7 @@
 /**
- * Backups: recovery points in a repository outside the mesh, whose *place* is a folder or a bucket (storage/backup/ has the format).
- * Start with create.ts and restore.ts. schedule.ts runs backups and drills by a VM's rule.
+ * Registers the backups feature. A backup is a recovery point in a repository outside the mesh. The code calls the
+ * repository's folder or bucket its *place* (storage/backup/ has the format). Start with create.ts and restore.ts.
+ * schedule.ts runs backups and drills by a VM's rule.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { BACKUP_CREATION } from './create.ts'

@@ -1,4 +1,4 @@
-/** The repository at one place: the port of storage/backup/backups.ts as routines. */
+/** Wraps the backup port (storage/backup/backups.ts) as routines for one repository. */
 import { type Done, refuse } from '../../../protocols/outcome.ts'
 import type {
   Backup,
@@ -16,11 +16,14 @@ import { type Routine, waitFor } from '../../base/routine.ts'
 import { transferOutside } from '../../toolkit/outside-transfers.ts'
 import type { Context } from './context.ts'
 
-/** @throws GodwitError UNSUPPORTED on a peer without that port. */
+/**
+ * Returns the operations on the repository at the folder or bucket `place`.
+ * @throws GodwitError UNSUPPORTED on a peer without backup support.
+ */
 export function repositoryAt(context: Context, place: string) {
   const port = context.ports.backups ?? refuse({ code: 'UNSUPPORTED', what: 'backups on this peer' })
 
-  /** At a metered site, the tasks on a bucket wait for the budget. */
+  /** Runs a repository task. At a metered site, a task on an S3 bucket waits for the site's data budget. */
   function* metered<T>(task: Task, work: (task: Task, done: Done<T>) => void): Routine<T> {
     if (!context.budgets.isMetered() || !place.startsWith('s3://'))
       return yield* waitFor<T>((done) => work(task, done))

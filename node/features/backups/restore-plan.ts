@@ -1,8 +1,9 @@
 /**
- * Decides what `backup restore` does without `--as`, by what the sites say of the backup's VM and its twins. It changes nothing.
+ * Decides what `backup restore` does without `--as`, based on what the sites report about the backup's VM and its
+ * twins. It changes nothing.
  *
  *   found       that VM goes back to the backup. Refused if its host was removed
- *   gone        a new VM at its site; at this one if the mesh lacks that
+ *   gone        a new VM at its site; at this site if the mesh lacks the VM's site
  *   unknown     refused. With --force a new VM, at this site if its own is silent
  *   ambiguous   refused
  */
@@ -44,7 +45,7 @@ function decide(
     return order.ifGone ? { kind: 'in place', vm: first } : inPlace(context, order, chosen, vms)
   const wanted = order.to ?? chosen.site
   if (silent.length > 0 && !order.force) {
-    // With --all, force alone takes no VM to another site.
+    // With --all, --force alone restores no VM at another site, so the advice must include --to.
     const needsSite = order.ifGone && order.to === undefined && silent.includes(wanted)
     const flags = needsSite ? `--force --site ${wanted} --to SITE` : '--force'
     const copy = order.ifGone ? '' : `; ${AS_COPY}`
@@ -60,7 +61,8 @@ function decide(
   const site = sitesWithPeers(context).find(({ name }) => name === wanted)
   if (site !== undefined && (order.to !== undefined || !silent.includes(wanted))) return { kind: 'new', site }
   if (order.to !== undefined) refuse({ code: 'NOT_FOUND', what: 'site', name: order.to })
-  // The VMs of all missing sites would end up here, and their names would collide.
+  // With --all there is no fallback to this site. The VMs of all missing sites would end up here, and their names would
+  // collide.
   if (order.ifGone && wanted !== '') {
     const { next, why } = whyNotAtHome(context, chosen)
     refuse({ code: 'USAGE', why, next: `${next}, or add --site ${wanted} --to SITE` })
@@ -68,7 +70,10 @@ function decide(
   return { kind: 'new', site: findSite(context) }
 }
 
-/** A twin goes back only if the operator has named it. */
+/**
+ * Chooses the existing VM to restore in place. A twin of the backup's VM is overwritten only if the operator has named
+ * that twin.
+ */
 function inPlace(
   context: Context,
   order: Order,
@@ -98,7 +103,10 @@ function inPlace(
 const isStranded = ({ agreement }: Context, { host }: FoundVm): boolean =>
   isRemoved(agreement.mesh.state, host)
 
-/** The operator gives the VM up, because a standby copy or a replica may be newer than the backup. */
+/**
+ * Refuses to restore a VM whose host was removed. The operator must give the VM up explicitly, because a standby copy
+ * or a replica may be newer than the backup.
+ */
 function refuseStranded(context: Context, vm: FoundVm): never {
   const name = fullNameOf(vm)
   const why = `${name} is still recorded on ${nameOfPeer(context, vm.host)}, which was removed`
@@ -106,7 +114,10 @@ function refuseStranded(context: Context, vm: FoundVm): never {
   refuse({ code: 'USAGE', why, next })
 }
 
-/** Only a namesake at the VM's own site has taken its place. One at another site has nothing to do with it, and must stay. */
+/**
+ * Refuses a restore because another VM has the name. Renaming or deleting that VM is advised only at the backup's own
+ * site, where it is the replacement. A VM of that name at another site is unrelated, and must stay.
+ */
 function refuseName(context: Context, order: Order, chosen: Chosen, site: Site): never {
   const other = `${site.name}/${chosen.backup.point.name}`
   const taken = `another VM is named ${other}, and this backup is not of it`
@@ -123,7 +134,7 @@ function refuseName(context: Context, order: Order, chosen: Chosen, site: Site):
   return refuseWith(`${why}, nor at this one: ${taken}`, `${next}, or ${elsewhere}`)
 }
 
-/** For a VM whose site is missing or has not answered from a current log. */
+/** Explains why a VM cannot be restored at its own site, which is missing or has not answered from a current log. */
 function whyNotAtHome(context: Context, chosen: Chosen): { why: string; next: string } {
   const site = sitesWithPeers(context).find(({ name }) => name === chosen.site)
   const answers =

@@ -1,5 +1,6 @@
 /**
- * `backup restore`: reads a backup into this peer's store. What follows depends on the VM (restore-plan.ts):
+ * Implements `backup restore`, which reads a backup into this peer's store. What follows depends on the VM
+ * (restore-plan.ts):
  *
  *   --as NAME               a clone without a network, as with `vm restore --as`
  *   the mesh has the VM     this peer holds the point, and `backup.recover` goes on with `vm restore`
@@ -26,9 +27,12 @@ import { reviveAt, specHere } from './revival.ts'
 import { findBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** How long this peer holds the point: the operator confirms the restore, and the VM's host downloads the point. */
+/**
+ * How long this peer keeps the point that it has read from a backup. In that time the operator confirms the restore,
+ * and the VM's host downloads the point.
+ */
 const POINT_KEEP_MS = 86_400_000
-/** Older than every epoch that a VM gets. */
+/** An epoch that is older than every epoch that a VM gets. */
 const BEFORE_CREATION: Epoch = [0, 0, 0, 0]
 
 export const BACKUP_RESTORE = { 'backup.restore': restore, 'backup.recover': restore } satisfies Handlers
@@ -55,7 +59,7 @@ function* restore(
   return yield* startVmJob(context, 'backup-restore', subject, function* (job) {
     if (ifGone && firstPlan.kind === 'in place') return leftAlone(context, firstPlan.vm)
     yield* readBackup(context, job, path, chosen.backup)
-    // Reading may take hours, so the sites are asked again.
+    // The plan is made again, because reading the backup may have taken hours.
     const plan = yield* planRestore(context, params, chosen)
     if (plan.kind === 'new') return yield* reviveAt(context, job, point, plan.site, params)
     if (ifGone) return leftAlone(context, plan.vm)
@@ -66,7 +70,10 @@ function* restore(
   })
 }
 
-/** Another site that names signers refuses this. The failed job's result then has what a signed `vm.restore` needs. */
+/**
+ * Restores an existing VM to the point with `vm.restore`. Another site that requires signed requests refuses this. The
+ * failed job's result then has the values that a signed `vm.restore` needs.
+ */
 function* restoreInPlace(context: Context, job: Job, vm: FoundVm, point: string): Routine<JobResult> {
   const held = { vmSite: vm.site, of: vm.id, point }
   job.progress({ phase: 'starting', step: null, result: held })
@@ -75,7 +82,10 @@ function* restoreInPlace(context: Context, job: Job, vm: FoundVm, point: string)
   return yield* followRestore(context, job, restoreJob)
 }
 
-/** The restore at the VM's host goes on without this peer, so the job follows it again after a restart. */
+/**
+ * Resumes a restore job after a restart of this peer. The restore on the VM's host has continued meanwhile, so the job
+ * only follows it again.
+ */
 export function resumeRestore(context: Context, interrupted: Interrupted): void {
   const { id, kind, result, subject } = interrupted.view
   const { restoreJob, vmSite = '' } = result
@@ -89,7 +99,8 @@ export function resumeRestore(context: Context, interrupted: Interrupted): void 
 function* followRestore(context: Context, job: Job, restoreJob: string): Routine<JobResult> {
   const outcome = yield* attempt(awaitJob(context, job, context.config.identity.peer, restoreJob))
   if (!outcome.ok) {
-    // `awaitJob` keeps only the text of a failure, and programs decide by its code.
+    // The failure's code is copied from the host's job, because `awaitJob` keeps only the text, and programs depend on
+    // the code.
     const { code, error, next, state } = yield* askHere(context, 'job.show', { name: restoreJob })
     if (code !== '') context.jobs.endAs(job.id, { code, error, next, state })
   }
@@ -101,7 +112,10 @@ function leftAlone(context: Context, vm: FoundVm): JobResult {
   return { leftAlone: fullNameOf(vm), ...(isHostLost(context, vm.host) && { warning }) }
 }
 
-/** A point of a twin becomes the oldest point of this VM. Its memory fits only the id under which it ran. */
+/**
+ * Converts a twin's recovery point into the oldest point of `vm`. Saved memory is dropped, because it is valid only for
+ * the VM id under which it ran.
+ */
 function pointFor(context: Context, point: Point, vm: VmId): Point {
   if (point.vm === vm) return point
   const { addresses: _addresses, snapshot: _snapshot, ...rest } = withoutMemory(point)

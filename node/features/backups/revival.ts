@@ -1,4 +1,7 @@
-/** Brings back a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of it (node/vm/twins.ts). */
+/**
+ * Recreates a VM that is gone, from a backup that restore.ts has read. The new VM is a twin of the original
+ * (node/vm/twins.ts).
+ */
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
@@ -19,7 +22,10 @@ import { describePoint, pullPoint } from '../points/point-jobs.ts'
 import { whyNotRestored } from './backup-jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** If the site is another one, a peer of that site downloads the point from this peer and creates the VM. */
+/**
+ * Recreates a VM from a recovery point at `site`. For another site, a peer of that site downloads the point from this
+ * peer and creates the VM.
+ */
 export function* reviveAt(
   context: Context,
   job: Job,
@@ -35,7 +41,8 @@ export function* reviveAt(
   const started = yield* attempt(askSite(context, site, 'backup.revive', order, { check }))
   if (started.ok) return yield* awaitJob(context, job, started.value.peer, started.value.job)
   if (started.failure.code !== 'UNSUPPORTED' || to !== undefined || ifGone) refuse(started.failure)
-  // A site of older peers cannot create it. One VM then comes back here, as those peers would do it, and can be moved.
+  // Peers of older releases cannot recreate the VM at their site. A single VM is then restored at this site, as those
+  // releases do, and can be moved later.
   return yield* reviveHere(context, job, point, start)
 }
 

@@ -1,8 +1,10 @@
 /**
- * Scheduled backups and drills (`protect.backups`). The VM's host knows the rule, and the peer that the rule names has the place with its
- * secrets. So the host asks that peer again and again to do what is due, and a VM keeps its backups wherever it moves.
+ * Runs scheduled backups and drills (`protect.backups`). The VM's host knows the rule, and the peer that the rule names
+ * (the writer) has the repository and its secrets. So the host regularly asks the writer to do whatever is due, and a
+ * VM's backups continue wherever it moves.
  *
- * When the last backup and the last drill were made is read from the place, so neither a restart nor a move makes one early or late.
+ * The times of the last backup and the last drill are read from the repository, so neither a restart nor a move shifts
+ * the schedule.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -29,14 +31,17 @@ import type { Context, Handlers } from './context.ts'
 
 const TICK_MS = 1_000
 const JOB_LOOK_MS = 200
-/** Between two looks at the place while a drill runs, or waits for another. */
+/** The interval at which the repository is checked while a drill runs, or waits for another drill. */
 const DRILL_LOOK_MS = 60_000
 
-/** Runs on each host, for the rules of its VMs. A writer that does not answer holds up no other. */
+/**
+ * The loop with which each host polls the backup writers of its VMs. A writer that does not answer delays no other
+ * writer.
+ */
 export const BACKUP_REQUESTS: Loop<Context> = {
   name: 'backup-requests',
   on: 'every-peer',
-  // One more pass forgets the faults of the last rule.
+  // After the last rule is removed, `isAsking` causes one more pass, which clears that rule's faults.
   due: (context) => context.backupTurns.isAsking || rulesHere(context).length > 0,
   delayMs: TICK_MS,
   *run(context) {
@@ -58,7 +63,7 @@ const rulesHere = ({ points, vms }: Context) =>
 function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answer<'backup.tend'>> {
   const { id } = must(findPeer(context, rule.via))
   const writer = context.agreement.mesh.state.peers[id]
-  // The writer's site may not know the rule, and would let it sleep.
+  // A sleeping writer is woken from here, because its own site may not know the rule.
   if (writer?.sleep !== undefined && writer.draining !== true) {
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))
@@ -67,9 +72,9 @@ function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answe
 }
 
 export const BACKUP_SCHEDULE = {
-  /** Answers at once, with the failures of earlier turns. */
+  /** Queues any due work for a VM's backup rule. Answers at once, with the failures of earlier runs. */
   'backup.tend'(context, { params: { name: vm, rule } }) {
-    // A peer without backups refuses before it queues anything.
+    // This call throws on a peer without backup support, before anything is queued.
     repositoryAt(context, rule.to)
     const whys = context.backupTurns.request(vm, rule)
     context.loops.wake(SCHEDULED_BACKUPS.name)
@@ -82,7 +87,10 @@ export const BACKUP_SCHEDULE = {
   },
 } satisfies Handlers
 
-/** Runs on the peer that has the place. A failure also goes to the VM's host, which reports it. */
+/**
+ * The loop that makes the queued backups on the peer that has the repository. A failure is also passed to the VM's
+ * host, which reports it.
+ */
 export const SCHEDULED_BACKUPS: Loop<Context> = {
   name: 'scheduled-backups',
   on: 'every-peer',
@@ -97,7 +105,7 @@ export const SCHEDULED_BACKUPS: Loop<Context> = {
   },
 }
 
-/** Makes a backup or starts a drill if one is due. @returns The time until it should look again. */
+/** Makes a backup or starts a drill, whichever is due. Returns the time until the next check. */
 function* tend(context: Context, subject: DueTurn): Routine<number> {
   const { rule, turn, vm } = subject
   const repository = repositoryAt(context, rule.to)
@@ -116,7 +124,7 @@ function* tend(context: Context, subject: DueTurn): Routine<number> {
   return Math.min(backupInMs, drillInMs || DRILL_LOOK_MS)
 }
 
-/** If the last backup or drill seems to be of the future, the next one is due at once. */
+/** Returns the time until the next backup or drill. If the last run is dated in the future, the next run is due at once. */
 function dueInMs(
   { config, ports }: Context,
   lastMs: number | undefined,
@@ -127,7 +135,7 @@ function dueInMs(
   return Math.max(0, nextMs(lastMs, msOf(every), parseTime(at ?? ''), config.limits.wallTime) - nowMs)
 }
 
-/** Waits for the end of the job, and fails with it. */
+/** Starts a backup job and waits for its end. Fails if the job fails. */
 function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Backup[]): Routine {
   const vm = yield* requireVm(context, subject.vm)
   const backup: { end?: Outcome<JobResult> } = {}

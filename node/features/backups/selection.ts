@@ -1,6 +1,7 @@
 /**
- * Which backups a name means. A VM that the mesh has goes by its present name and site, and any other by those of its newest backup.
- * VMs that had one name one after the other, in one site and project, count as one.
+ * Resolves a VM name to its backups. An existing VM is known by its present name and site. Any other VM is known by the
+ * name and site in its newest backup. VMs that held the same name in succession, in the same site and project, count as
+ * one VM.
  *
  * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown.
  */
@@ -19,7 +20,7 @@ import { choose } from '../points/catalog.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
-/** A VM that has backups, the oldest first. `site` is empty if it is unknown. */
+/** A VM with its backups, oldest first. `site` is empty if the VM's site is unknown. */
 type Saved = Named & {
   readonly backups: readonly Backup[]
   readonly newest: Backup
@@ -29,11 +30,17 @@ type Asked = Choice & { readonly name: string; readonly path: string }
 
 const WHAT = 'backup of a VM'
 
-/** An older peer records no site. Then the mesh's log tells it, unless the backup is of another mesh. */
+/**
+ * Returns the site of a backup's VM. Backups from older releases record no site, so the mesh's log supplies it, unless
+ * the backup is from another mesh.
+ */
 export const siteOfBackup = (context: Context, { point, site }: Backup): string =>
   site ?? homeNameOf(context, point.vm) ?? ''
 
-/** For commands that only read: the backups of every VM that has or had this name. Without a name, all. */
+/**
+ * Returns the backups of every VM that has or had the name `typed`, or all backups if no name is given. Only read-only
+ * commands use this loose match.
+ */
 export function matching(
   context: Context,
   all: readonly Backup[],
@@ -49,12 +56,15 @@ export function matching(
   refuse({ code: 'NOT_FOUND', what: WHAT, name: typed, check: `godwit backup list ${path}` })
 }
 
-/** For commands that change something: the backups of one VM. */
+/** Returns the backups of the single VM that a name means. Commands that change something use this strict match. */
 export function* ofOneVm(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup[]> {
   return ofNamedVm(context, all, asked, yield* presentVm(context, all, asked.name))
 }
 
-/** The VM that has this name now. This peer's copies lag, so the sites are asked before the name is taken for another VM's former one. */
+/**
+ * Returns the VM that currently has the name `typed`. This peer's view may lag, so the sites are asked before the name
+ * is treated as another VM's former name.
+ */
 function* presentVm(context: Context, all: readonly Backup[], typed: string): Routine<FoundVm | undefined> {
   const known = findVm(context, typed)
   if (known.ok) return known.value
@@ -85,7 +95,7 @@ function ofNamedVm(
     present === undefined ? near.filter((vm) => wasNamedAtItsSite(vm, name)) : [],
   ]
   const vms = tries.find((each) => each.length > 0) ?? []
-  // The whole id of a backup tells its VM, which may also be a twin of the one that is named.
+  // A full backup id identifies its VM, which may also be a twin of the named VM.
   const withPoint = saved
     .filter((vm) => vms.includes(vm) || (present !== undefined && isSameMachine(vm.id, present.id)))
     .filter(({ backups }) => backups.some((each) => each.point.id === point?.toUpperCase()))
@@ -109,7 +119,8 @@ function ofNamedVm(
   if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(vms)))
     return backupsIn(all, vms)
   if (own.length > 0 && site !== undefined) return backupsIn(all, own)
-  // The first choice is the advice, and must not send an operator to another site's VM.
+  // This site's VMs are listed first. The error suggests its first choice, which must not lead an operator to another
+  // site's VM.
   const isFar = ({ backups }: Saved): number =>
     Number(backups.every((each) => each.site !== context.config.identity.siteName))
   const meant = [...vms, ...renamed].toSorted((a, b) => isFar(a) - isFar(b))
@@ -118,11 +129,12 @@ function ofNamedVm(
   refuse({ code: 'AMBIGUOUS', what: 'VM with backups', name: typed, choices })
 }
 
-/** By name or id, by time, or the newest. */
+/** Selects one backup of a VM by name, id or time. The default is the newest backup. */
 export function* chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup> {
   const present = yield* presentVm(context, all, asked.name)
   const found = ofNamedVm(context, all, asked, present)
-  // A VM that has come back may have older backups than a namesake which was deleted meanwhile.
+  // The present VM's own backups are preferred. A restored VM may have older backups than a since-deleted VM of the
+  // same name.
   const own = found.filter(({ point }) => present !== undefined && isSameMachine(point.vm, present.id))
   const isNewest = asked.point === undefined && asked.atMs === undefined
   const candidates = isNewest && own.length > 0 ? own : found
@@ -133,10 +145,16 @@ export function* chooseBackup(context: Context, all: readonly Backup[], asked: A
   refuse(failure.code === 'NO_POINT' ? { ...failure, place: asked.path } : failure)
 }
 
-/** `site`: where its VM is or last was; empty if that is unknown. `twins`: the VMs of its machine that have backups. */
+/**
+ * A selected backup. `site` is where its VM is or last was, or empty if that is unknown. `twins` lists the VM and those
+ * of its twins that have backups.
+ */
 export type Chosen = { readonly backup: Backup; readonly site: string; readonly twins: readonly VmId[] }
 
-/** Without a choice it fails if a record is damaged that may be newer: the operator would get an older state than the newest unawares. */
+/**
+ * Lists the repository and selects a backup. If the operator has named no point or time, a damaged newer record is an
+ * error, because the operator would unknowingly get an older state.
+ */
 export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
   const backup = yield* chooseBackup(context, backups, asked)
@@ -154,7 +172,7 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   return { backup, site, twins: twins.map((each) => each.id) }
 }
 
-/** In the order of their first backups. */
+/** Groups backups by VM. The VMs are in the order of their first backups. */
 function savedVms(context: Context, all: readonly Backup[]): Saved[] {
   const present = new Map(reportedVms(context).map((vm) => [vm.id, vm]))
   const lastSites = new Map(all.flatMap(({ point, site }) => (site ? [[machineOf(point.vm), site]] : [])))
@@ -169,25 +187,35 @@ function savedVms(context: Context, all: readonly Backup[]): Saved[] {
 const wasNamed = (vm: Saved, name: string): boolean =>
   vm.id === name || vm.name === name || vm.backups.some(({ point }) => point.name === name)
 
-/** Only names from the VM's present site count: if harbour/db has moved to hill and is named books, hill/db does not mean it. */
+/**
+ * Returns whether a VM had this name at its present site. For example, if harbour/db has moved to hill and is named
+ * books, hill/db does not refer to it.
+ */
 const wasNamedAtItsSite = (vm: Saved, name: string): boolean =>
   vm.backups.some(({ point, site = vm.site }) => point.name === name && site === vm.site)
 
-/** Whether it has backups under this name from a site of none of those VMs. It may have got another name since, as in a recovery. */
+/**
+ * Returns whether `vm` is unrelated to `vms`, and has backups under `name` from a site that none of them is at. It may
+ * have been renamed since, as in a recovery.
+ */
 const wasNamesakeElsewhere = (vm: Saved, name: string, vms: readonly Saved[]): boolean =>
   vms.every(({ id }) => !isSameMachine(id, vm.id)) &&
   vm.backups.some(
     ({ point, site }) => point.name === name && site !== undefined && vms.every((each) => each.site !== site),
   )
 
-/** The VM itself, or a twin whose place it has taken. A site that is cut off does not know that its VM has a fork elsewhere. */
+/**
+ * Returns whether `vm` is the present VM, or a twin that the present VM has replaced. A later fork at another site does
+ * not count, since a cut-off site does not know that the fork exists.
+ */
 function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
   const isForkElsewhere = vm.site !== present.site && isCreatedAfter(vm.id, present.id)
   return vm.id === present.id || (!vm.exists && !isForkElsewhere && isSameMachine(vm.id, present.id))
 }
 
 function isSuccession(vms: readonly Saved[]): boolean {
-  // The id of a VM tells which site created it, although not that site's name.
+  // If a VM's site is unknown, the id of the site that created it is used. The VM's id contains that id, but not the
+  // site's name.
   const owners = new Set(
     vms.map(({ id, newest, site }) => `${site || siteIdOfVm(id)} ${projectOf(newest.point)}`),
   )

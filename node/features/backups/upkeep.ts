@@ -1,4 +1,4 @@
-/** The commands on a place as a whole: opening it, and `backup list`, `verify` and `prune`. */
+/** Implements the commands on a whole backup repository: opening it, `backup list`, `backup verify` and `backup prune`. */
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -64,7 +64,7 @@ export const BACKUP_UPKEEP = {
   },
 } satisfies Handlers
 
-/** Fails unless everything in the listing can be restored. @returns The bytes that it has read. */
+/** Verifies that every backup in the listing can be restored, and fails otherwise. Returns the number of bytes read. */
 export function* verify(context: Context, job: Job, place: string, listing: Listing): Routine<number> {
   const { backups, unreadable } = listing
   const { bytes, faults } = yield* repositoryAt(context, place).verify(backups, taskOf(job))

@@ -1,10 +1,12 @@
 /**
- * The leader of a site with several hosts plans once for each step of the load, and soon after its log has changed. It needs no other site.
+ * Runs automatic rebalancing. The leader of a site with several hosts plans once for each interval of the load history,
+ * and soon after its log has changed. It needs no other site.
  *
  *   steps ──mode auto, within its hours and budget──▶ a plan in the log (../moves/plans/plans.ts); no round until that has ended
  *     └──▶ advice in the log, which every peer of the site shows and an operator may accept
  *
- * Invariant: a round that finds the causes of the standing advice again writes nothing, neither to the log nor to the journal.
+ * Invariant: a round that finds the same causes as the current advice writes nothing, neither to the log nor to the
+ * journal.
  */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { ADVICE_NOTICES_MAX, REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
@@ -22,23 +24,32 @@ import { hostsOfSite, RECORDED_MS } from '../placement/load.ts'
 import { planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context } from './context.ts'
 
-/** After a change of the log: commands come in bursts, and a new leader has to hear from its hosts. */
+/**
+ * The delay before planning after a change of the site's log. Commands come in bursts, and a new leader must first hear
+ * from its hosts.
+ */
 const SETTLE_MS = 10_000
-/** Changes make a leader plan for no more than one part in this many of its time. */
+/**
+ * After a change, a leader waits this many times as long as its last round took. That bounds the share of its time
+ * spent on planning.
+ */
 const IDLE_TIMES = 20
-/** A notice stays until the load is this much of its threshold, so that load around it is reported once. */
+/**
+ * A load notice stays until the load falls to this fraction of its threshold, so that load near the threshold is
+ * reported only once.
+ */
 const HYSTERESIS = 0.9
 
 export const adviceOf = ({ agreement: { site }, balance }: Context): Advice | undefined =>
   site.level < PLACEMENT ? balance.advice : site.state.advice
 
-/** Undefined before the first round of a leader. */
+/** The duration of the last planning round, which is undefined before a leader's first round. */
 const lastRound = memory((): { tookMs: number | undefined } => ({ tookMs: undefined }))
 
 export const BALANCING: Loop<Context> = {
   name: 'balancing',
   on: 'site-leader',
-  // The last round of a site that has lost its VMs or hosts withdraws its advice.
+  // The loop also runs while advice exists, so that a site that has lost its VMs or hosts withdraws that advice.
   due: (context) => adviceOf(context) !== undefined || hostsOfSite(context).length > 1,
   delayMs(context) {
     const { tookMs } = lastRound(context)
@@ -51,7 +62,7 @@ export const BALANCING: Loop<Context> = {
     // A round that fails has cost as much as any other, so it is not repeated sooner.
     const outcome = yield* attemptIsolated(round(context))
     lastRound(context).tookMs = clock.nowMs() - startedMs
-    // The delay covers the remaining time.
+    // SETTLE_MS is subtracted, because `delayMs` covers the remaining time until the next load interval.
     return { restMs: nextStepInMs(context) - SETTLE_MS, failure: outcome.ok ? undefined : outcome.failure }
   },
   end(context) {
@@ -62,7 +73,7 @@ export const BALANCING: Loop<Context> = {
 
 function nextStepInMs({ agreement, ports }: Context): number {
   const { stepMs } = policyOf(agreement.site.state)
-  // A timer may be a little early.
+  // 100 ms are added, because a timer may fire a little early.
   return stepMs - ((ports.clock.wallMs() - RECORDED_MS) % stepMs) + 100
 }
 
@@ -115,7 +126,7 @@ function adviceFor(
   const known = new Set(standing?.notices.map(causeOf))
   const { noticeAbove } = policyOf(agreement.site.state).planner
   const faults = unmet.flatMap(({ goal, reason }) => {
-    // A broken rule is a problem of its own.
+    // A broken placement rule gets no notice, because it is reported as a separate problem.
     if (goal === 'rules') return []
     const text = reasonText(reason)
     if (steps.some(({ why }) => causeOf(why) === causeOf(text))) return []

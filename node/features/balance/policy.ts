@@ -1,4 +1,7 @@
-/** `policy show`, `apply` and `rollback`. A rollback is a new version with the keys of an earlier one. */
+/**
+ * Implements `policy show`, `policy apply` and `policy rollback`. A rollback creates a new version with the content of
+ * an earlier version.
+ */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -10,7 +13,7 @@ import { atNamedSite } from '../../toolkit/ask-site.ts'
 import { basedOn } from '../../state/basis.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Two reads of the site's log and a proposal, over a slow link. */
+/** The timeout of a forwarded request, which allows for two reads of the site's log and a proposal over a slow link. */
 const timeoutMs = 9_000
 
 type Version = { readonly version: number; readonly text: string; readonly restores?: number }
@@ -48,7 +51,10 @@ export const POLICY = {
 
 const showCommand = (site: string | undefined): string => `godwit policy show${site ? ` --site ${site}` : ''}`
 
-/** The handler continues only at the named site, and only if its log can keep a policy. */
+/**
+ * Forwards the call to the named site if necessary. The handler continues only there, and only if that site's feature
+ * level supports policies.
+ */
 function* atChangingSite(context: Context, call: Call<Change>): Routine {
   yield* atNamedSite(context, call, { timeoutMs, check: showCommand(call.params.site) })
   refuseIf(context.agreement.site.lacks(PLACEMENT))
@@ -92,7 +98,10 @@ function changesOf(before: PolicyView['effective'], after: PolicyView['effective
   ]
 }
 
-/** Without a number, the one in force. @throws GodwitError NOT_FOUND */
+/**
+ * Returns a version of the site's policy, by default the current version.
+ * @throws GodwitError NOT_FOUND
+ */
 function versionOf({ agreement, config }: Context, number?: number): Version {
   const all = [{ version: 0, text: '{}' }, ...(agreement.site.state.policies ?? [])]
   const check = showCommand(config.identity.siteName)

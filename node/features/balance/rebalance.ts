@@ -1,4 +1,7 @@
-/** `godwit plan` and `godwit rebalance`. An operator's request is bound by neither the hours nor the budget of the policy. */
+/**
+ * Implements `godwit plan` and `godwit rebalance`. An operator's request is bound by neither the hours nor the budget
+ * of the policy.
+ */
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
@@ -19,9 +22,9 @@ import { hostsOfSite } from '../placement/load.ts'
 import { MOVES_MAX, planInProgress, type Proposal, propose, startSteps, survey } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A new leader of 256 hosts reads a day of their load first. */
+/** The timeout of a request to the site's leader. A new leader of 256 hosts must first read a day of their load. */
 const timeoutMs = 55_000
-/** Steps, and faults, that fit into one answer. */
+/** The most steps, and the most unmet goals, that fit into one answer. */
 const SHOWN_MAX = 1_024
 
 type PlanOptions = Omit<Params<'balance.plan'>, 'site'>
@@ -31,7 +34,7 @@ export const REBALANCE = {
   *'balance.plan'(context, call) {
     const { params } = call
     const [first = params.added[0]?.like] = params.without
-    // A host of another site means that site.
+    // If no site is named, the first host that the request names determines the site.
     const site = params.site ?? (first === undefined ? undefined : must(findPeer(context, first)).site)
     yield* atNamedLeader(context, withParams(call, { site }), { timeoutMs })
     return show(context, yield* planFor(context, params))

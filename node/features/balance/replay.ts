@@ -1,4 +1,7 @@
-/** `policy test`: replays the site's recorded load under two policies, from where the VMs are now, as if every step were accepted. */
+/**
+ * Implements `policy test`, which replays the site's recorded load under the current policy and a new policy. The
+ * replay starts from the VMs' present hosts, and assumes that every step is accepted.
+ */
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import { lengthOf, type SiteLoad, timeAt } from '../../observation/history/site-load.ts'
@@ -21,9 +24,9 @@ import type { Context, Handlers } from './context.ts'
 
 /** The leader spends at most this long on one test. */
 const REPLAY_MS = 4 * 60_000
-/** Each point in time costs one plan. These cover a week in steps of five minutes. */
+/** The most points in time that are replayed, each of which costs one plan. They cover a week in steps of five minutes. */
 const POINTS_MAX = 2_016
-/** VMs times values. A larger site is replayed in longer steps. */
+/** The limit on the number of VMs multiplied by the number of points in time. A larger site is replayed in longer steps. */
 const VALUES_MAX = 200_000
 const STEPS_SHOWN = 100
 
@@ -74,7 +77,10 @@ function* replayBoth(context: Context, tested: SitePolicy, spanMs: number): Rout
   ]
 }
 
-/** A young site is read again, in the finer steps that its short history allows. */
+/**
+ * Reads the site's load history for a replay. If the history is shorter than requested, it is read again in the finer
+ * steps that its length allows.
+ */
 function* readHistory(context: Context, finestMs: number, spanMs: number): Routine<SiteLoad | undefined> {
   const points = Math.min(POINTS_MAX, VALUES_MAX / Object.keys(context.agreement.site.state.vms).length)
   const stepFor = (ms: number, leastMs: number): number => {
@@ -99,7 +105,7 @@ function* replay(
 ): Search<Figures> {
   const length = lengthOf(load)
   const msAfter = (index: number): number => timeAt(load, load.points - length + index + 1)
-  // What holds a host or a VM back at this moment did not when the history began.
+  // The current cooldowns of hosts and VMs are dropped, because they did not apply when the history began.
   const hosts = snapshot.hosts.map(({ awakeMs: _awakeMs, ...host }) => ({
     ...host,
     isUnmeasured: !load.hosts.has(host.id) && host.state !== 'asleep',

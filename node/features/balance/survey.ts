@@ -1,4 +1,7 @@
-/** Plans for this site with all that its hosts know, and starts the steps as a job. For the leader's loop and for commands alike. */
+/**
+ * Collects this site's load and move costs from its hosts, runs the planner, and starts the steps as a job. Both the
+ * leader's loop and the commands use it.
+ */
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { REBALANCE_STEPS_MAX } from '../../../protocols/limits.ts'
@@ -22,17 +25,20 @@ import { informed, mapVms } from '../placement/informed.ts'
 import { readLoad } from '../placement/load.ts'
 import type { Context } from './context.ts'
 
-/** The rest is for the steps that wake hosts and put them to sleep. */
+/** The most moves in one job. The job's remaining 16 steps are for waking hosts and putting them to sleep. */
 export const MOVES_MAX = REBALANCE_STEPS_MAX - 16
 
 export type Proposal = {
   readonly steps: readonly AdvisedStep[]
   readonly unmet: readonly Unmet[]
-  /** A sentence about the guests that would move if they could keep running; or none. */
+  /** At most one notice about the guests that stay only because they cannot move live. */
   readonly cold: readonly string[]
 }
 
-/** `added`: hosts that the site does not have. */
+/**
+ * Returns the planner's snapshot of this site, with its load.
+ * @param added Hypothetical hosts to include.
+ */
 export function* survey(context: Context, added: readonly Host[]): Routine<Snapshot> {
   const { agreement, balance } = context
   const { planner, stepMs } = policyOf(agreement.site.state)
@@ -47,7 +53,10 @@ export const withCosts =
   (vm: SnapshotVm): SnapshotVm =>
     movesCold || whyCold(vm.id) === '' ? priced(vm) : { ...priced(vm), movesOnlyIfForced: true }
 
-/** The hosts are asked for costs only if a plan without them has a move, so a site at rest asks nothing. */
+/**
+ * Runs the planner. The hosts are asked for move costs only if a first plan without costs has a move, so a balanced
+ * site sends no such requests.
+ */
 export function* propose(
   context: Context,
   snapshot: Snapshot,
@@ -76,11 +85,11 @@ function coldNotice({ hosts }: Snapshot, wanted: readonly AdvisedStep[], { whyCo
   ]
 }
 
-/** The job whose destinations another plan would not know of. */
+/** Returns the rebalancing or drain in progress. It blocks a new plan, which would not know its destinations. */
 export const planInProgress = (context: Context): Plan | undefined =>
   openPlans(context).find(({ drains, kind }) => kind === 'rebalance' || drains !== undefined)
 
-/** `policy`: its version, if no operator has asked for the steps. */
+/** Starts a rebalancing job with these steps. `policy` is the policy's version, and is set only if the job is automatic. */
 export function* startSteps(
   context: Context,
   steps: readonly AdvisedStep[],

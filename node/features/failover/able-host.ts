@@ -11,19 +11,23 @@ import { whyNoStartHere } from '../moves/start-here.ts'
 import { lacksOf } from './standby-preparation.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The check reads a few small files, and several hosts may be asked within one request. */
+/**
+ * The timeout for one host's start check. It is short because the check reads only a few small files, and one request
+ * may ask several hosts.
+ */
 const ASK_MS = 3_000
 
 type Lost = { readonly id: VmId; readonly spec: string; readonly wanted: string }
 
 export const START_CHECK = {
   *'failover.start-check'(context, { params: { isDrill, spec, vm } }) {
-    // During a drill the VM still runs, perhaps on this machine, and has its ports.
+    // A drill is passed on to the check, because the original VM still runs then, and may hold its ports on this
+    // machine.
     return lacksOf(yield* whyNoStartHere(context, { id: vm, spec }, isDrill))
   },
 } satisfies Handlers
 
-/** Returns the hosts, of which those that `choose` has wanted and that cannot start the VM are marked as unavailable. */
+/** Returns the hosts, marking as unavailable each host that `choose` selects but that fails the start check. */
 export function* withoutUnableHosts(
   context: Context,
   { id, spec, wanted }: Lost,

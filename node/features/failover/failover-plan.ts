@@ -8,7 +8,7 @@
  *   is lost    lacks only that host's vote     the same, after a new generation of that log (failover-site.ts)
  *   is lost    cannot, or lacks the VM         fork: a new VM, at a holder of the point. Also with `--as`
  *
- * Each is refused while a twin of the VM runs, such as an earlier fork.
+ * Every kind of failover is refused while a twin of the VM runs, such as an earlier fork.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -49,14 +49,20 @@ import type { Context, Handlers } from './context.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
-/** `copyOf`: it is a synchronous copy, which was made from that point. */
+/**
+ * The state from which a VM is recovered. For a synchronous copy, `copyOf` is the recovery point from which the copy
+ * was made.
+ */
 type Source = Found & { readonly copyOf?: Point }
 
-/** A host that was heard since then counts as answering. */
+/** A host that was heard within this time counts as answering. */
 const SILENT_MS = 2_000
 /** Membership declares a host of a small site lost within this time. */
 const LOST_MS = 10_000
-/** After this long a standby that has not taken an armed VM will not, so an operator may. */
+/**
+ * The time after which a standby is not expected to take over an armed VM any more, so an operator may force the
+ * failover.
+ */
 const TAKE_OVERDUE_MS = 3 * TAKE_MS
 
 export const FAILOVER_PLAN = {
@@ -111,7 +117,10 @@ export function* planFailover(context: Context, order: Order): Routine<FailoverP
   return plan
 }
 
-/** Sites often have VMs of the same names. If the fork's host does not answer here, it checks the name when it makes the fork. */
+/**
+ * Refuses a fork whose name is taken at its destination, since sites often use the same VM names. If the fork's host
+ * does not answer, it checks the name when it makes the fork.
+ */
 function* checkForkName(context: Context, { as, name, site, to, toId, why }: FailoverPlan): Routine {
   const found = yield* attempt(ask(context, toId, 'vm.find', { name: as }, { timeoutMs: SEARCH_MS }))
   if (!found.ok || found.value.vm?.name !== as) return
@@ -172,7 +181,10 @@ function* decide(context: Context, order: Order, facts: Facts): Routine<Failover
   }
 }
 
-/** Since any peer of its site has last heard from the host; else since this peer has missed it. */
+/**
+ * Returns how long ago any peer of the host's site last heard from the host. Without such a report, it returns how long
+ * this peer has been unable to reach the host.
+ */
 function silenceOf(context: Context, homes: readonly Home[], host: PeerId | undefined): number | undefined {
   const heard = homes.flatMap(({ vm }) => (vm?.host === host ? (vm?.silentMs ?? []) : []))
   if (heard.length > 0) return Math.min(...heard)
@@ -188,7 +200,7 @@ function whyNotYet(
   silentMs = 0,
 ): Failure | undefined {
   const hostName = uniqueNameOf(context, host)
-  // It was asked for its points a moment ago.
+  // The host was asked for its recovery points a moment ago, so `catalog.missing` shows whether it answers.
   const isSilent = catalog.missing.includes(hostName) && silentMs >= SILENT_MS
   if (!isLost && !isSilent) return hostAnswers(context, name, host)
   const standby = homes.find(({ copy, isWritable, peer }) => peer === armedAt && isWritable && copy)
@@ -200,7 +212,10 @@ function whyNotYet(
     : { code: 'HOST_SILENT', vm: name, host: hostName, afterMs: silentMs, retryAfterMs }
 }
 
-/** The newest synchronous copy, unless a point is newer or is asked for. That of an armed VM is the newest, whatever the clocks say. */
+/**
+ * Chooses the newest synchronous copy, unless a recovery point is newer or was requested. The standby copy of an armed
+ * VM counts as newest, whatever the clocks say.
+ */
 function chooseSource(
   catalog: Catalog,
   homes: readonly Home[],
@@ -233,7 +248,7 @@ export const hostAnswers = (context: Context, name: string, host: PeerId): Failu
   host: uniqueNameOf(context, host),
 })
 
-/** As its site has last reported it. */
+/** Returns the VM as its site last reported it. */
 function asListed(context: Context, vm: VmId): Home['vm'] {
   const view = listedVms(context)
     .find(({ id }) => id === vm)
@@ -243,7 +258,7 @@ function asListed(context: Context, vm: VmId): Home['vm'] {
   return { name, host, isHostLost: isHostLost(context, host), start: wanted === 'running' }
 }
 
-/** Empty for a takeover. */
+/** Returns why the failover must be a fork, or an empty string if it can be a takeover. */
 function whyFork(home: Home | undefined, site: string, { as }: Order): string {
   if (home === undefined) return `site ${site} does not answer`
   if (!home.isWritable) return `site ${site} has no majority`
@@ -275,7 +290,10 @@ function* placeTakeover(
   return host
 }
 
-/** Where the point is, or else on this peer. @param closed A site that cannot create a VM. */
+/**
+ * Chooses the peer that makes a fork: the requested host, else a peer that has the recovery point, else this peer.
+ * @param closed A site that cannot create a VM.
+ */
 function placeFork(
   context: Context,
   { holders }: Found,

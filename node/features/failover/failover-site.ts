@@ -1,7 +1,9 @@
 /**
- * What the peers of a VM's site know for its failover, and how the survivor of two hosts makes the site's log writable again.
+ * Collects what the peers of a VM's site know for its failover, and lets the survivor of two hosts make the site's log
+ * writable again.
  *
- * Invariant: a peer starts a new generation only if the lost host and itself are all the voters, so no majority without it is left behind.
+ * Invariant: a peer starts a new generation only if the lost host and itself are all the voters, so no majority without
+ * it is left behind.
  */
 import { printGeneration } from '../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -22,12 +24,12 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { isLostAtHost } from '../vms/list.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** What a peer of the VM's site has answered. */
+/** The answer of one peer of the VM's site to `failover.check`. */
 export type Home = Answer<'failover.check'> & { readonly peer: PeerId }
 
-/** The peer that is asked reads its site's log, which may be electing a leader. */
+/** The timeout of `failover.check`. The asked peer reads its site's log, and may have to wait for an election. */
 export const CHECK_MS = 15_000
-/** A single voter elects itself within an election timeout. */
+/** The time to wait for the site's log to become writable. A single voter elects itself within an election timeout. */
 const LEAD_MS = 12_000
 /** Voters that reach each other elect a leader within this time. */
 const ELECTION_MS = 5_000
@@ -71,7 +73,7 @@ export const FAILOVER_SITE = {
   },
 } satisfies Handlers
 
-/** `raft recover` of a site's log or of a copy of one, without a restart. */
+/** Performs `raft recover` on a site's log or on a log copy, without restarting the peer. */
 export function recoverWithout(context: Context, log: SiteGroup, lost: PeerId): void {
   const { agreement, config, ports } = context
   const terms = { mesh: agreement.mesh.state, wallMs: ports.clock.wallMs() }
@@ -80,7 +82,10 @@ export function recoverWithout(context: Context, log: SiteGroup, lost: PeerId): 
   ports.events.record('log-recovered', { group: log.name, generation, host: uniqueNameOf(context, lost) })
 }
 
-/** A site that cannot be written gets a fork, so an election or a handover is waited for while enough voters answer. */
+/**
+ * Returns whether the site's log has a working leader. It waits for an election or a handover while enough voters
+ * answer, because a negative answer turns the failover into a fork.
+ */
 function* readsLog(context: Context): Routine<boolean> {
   const { agreement, ports } = context
   const untilMs = ports.clock.nowMs() + ELECTION_MS
@@ -91,7 +96,10 @@ function* readsLog(context: Context): Routine<boolean> {
   return true
 }
 
-/** Asks the peers of a site, but not those that are named as `silent`. Those that can write its log come first. */
+/**
+ * Sends `failover.check` to the peers of a site, except the peers named in `silent`. The answers of peers that can
+ * write the site's log come first.
+ */
 export function* askHomePeers(
   context: Context,
   { site, vm, silent }: { readonly site: string; readonly vm: VmId; readonly silent: readonly string[] },
@@ -106,7 +114,10 @@ export function* askHomePeers(
   return homes.flat().toSorted((a, b) => Number(b.isWritable) - Number(a.isWritable))
 }
 
-/** The peer with the newest log, if the site cannot be written without `lost`. A peer that is silent may know of other voters. */
+/**
+ * Returns the peer with the newest log, if the site has no majority without `lost`. All other peers must have answered,
+ * because a silent peer may know of other voters.
+ */
 export function survivorOf(
   { agreement }: Context,
   site: string,
@@ -133,7 +144,10 @@ function mayRecover({ agreement: { site }, config, unconfirmedGrants }: Context,
   )
 }
 
-/** Since this peer has last heard from a host, by Raft or by gossip; undefined if it has not since its start. */
+/**
+ * Returns how long ago this peer last heard from a host by Raft or gossip, or undefined if it has heard nothing since
+ * its start.
+ */
 function silentMsOf({ agreement: { mesh, site }, observation }: Context, host: PeerId): number | undefined {
   const ages = [site.contact.sinceMs(host), mesh.contact.sinceMs(host), observation.sample(host)?.ageMs]
   const ms = Math.min(...ages.map((age) => age ?? Infinity))

@@ -1,6 +1,6 @@
 /**
- * `vm failover`: brings the VM of a lost host back from a recovery point, as failover-plan.ts has decided. The job runs on the peer that
- * gets the VM.
+ * Implements `vm failover`, which brings the VM of a lost host back from a recovery point, as failover-plan.ts has
+ * decided. The job runs on the peer that gets the VM.
  *
  *   takeover   download the point ─▶ commit `vm-failover` ─▶ this host makes the disks, and starts the guest (node/reconcile/plan.ts)
  *   standby    the standby takes the VM by force, from its standby copy (node/features/failover/pairing/standby.ts)
@@ -98,27 +98,27 @@ function* takeStandbyCopy(context: Context, job: Job, copy: Copy): Routine<JobRe
   return { point: id, time: new Date(atMs).toISOString(), ...(yield* untilTaken(context, vm, id)) }
 }
 
-/** Returns the VM of the point once no other site can take it any more. */
+/** Cancels any move that the lost host has begun, so that no other site can take the VM, and returns the VM. */
 function* secureLostVm(context: Context, job: Job, point: Point): Routine<SiteVm> {
   yield* tryToCatchUp(context, 'site')
   yield* cancelForLostSource(context, lostVm(context, job, point))
   return lostVm(context, job, point)
 }
 
-/** Refuses unless the VM of the point may still be taken over. */
+/** Returns the VM of a recovery point, or throws if that VM may not be taken over any more. */
 function lostVm(context: Context, job: Job, point: Point): SiteVm {
   const { agreement, config } = context
   job.endIfCancelled(`the failover of ${point.name}`)
   const vm = agreement.site.state.vms[point.vm]
   if (vm === undefined || homeOf(agreement.mesh.state, vm.id).site !== config.identity.site)
     refuse({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this site', wanted: 'taken over' })
-  // Its host may have come back during the download, or another failover was faster.
+  // The VM's host may have returned during the download, or another failover may have been faster.
   if (!isLostAtHost(context, vm)) refuse(hostAnswers(context, vm.name, vm.host))
   refuseIf(whyUnsupported(point))
   return vm
 }
 
-/** Waits until the VM is here as its grant with that origin wants it. */
+/** Waits until the VM has reached its wanted state on this host, under the grant with this `origin`. */
 const untilTaken = (context: Context, vm: SiteVm, origin: string): Routine<JobResult> =>
   untilStarted(context, vm, () =>
     context.agreement.site.state.vms[vm.id] === undefined

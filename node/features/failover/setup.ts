@@ -57,16 +57,22 @@ type Dependencies = {
   readonly points: Points
   observation(): Pick<Observation, 'liveness' | 'sample'>
   isBlocked(): boolean
-  /** Whether a move needs the guest for itself. */
+  /** Returns whether a move needs exclusive control of the guest. */
   isHandedOver(vm: VmId): boolean
   /** The epoch under which a VM is at home in another site, or was deleted. */
   endedUnder(vm: VmId): Epoch | undefined
   changed(): void
 }
 
-/** Of the point from which a copy is made, at the VM's host. The standby keeps its images for as long as the copy. */
+/**
+ * How long the VM's host keeps the recovery point that seeds a copy. The standby keeps the point's images for as long
+ * as the copy exists.
+ */
 const SEED_KEEP_MS = 86_400_000
-/** A standby with less free space cannot record a take, although its copy may still take writes to blocks that it has. */
+/**
+ * The least free disk space of a usable standby. With less it cannot record a takeover, although its copy may still
+ * accept writes to allocated blocks.
+ */
 const STANDBY_FREE_BYTES_MIN = 1024 ** 2
 
 export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
@@ -95,7 +101,7 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   ports.transport.watch((peer, isUp) => {
     if (isUp && agreement.site.state.hosts[peer] !== undefined) host.renew()
   })
-  // A grant that is being written may be that of a take.
+  // The standby waits until no grant is being written, because such a grant may belong to a takeover.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
   deps.images.retention.register(() =>
     heldBy(agreement.site.state, self).copies.map((vm) => {
@@ -132,7 +138,10 @@ function* unpack(ports: Ports, { userData, variables, vm }: Point): Routine<Uint
   return yield* readBytes(ports, variables)
 }
 
-/** A container keeps its isolation until its next start, so it may lack a copy that its spec asks for. */
+/**
+ * Returns a function that reports a container as out of sync if it was started without `isolation: vm`. A container
+ * keeps its isolation until its next start, so it may lack a copy that its spec asks for.
+ */
 function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['markOf'] {
   const since = new WeakMap<Grant, string>()
   return (vm) => {
@@ -145,7 +154,10 @@ function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['mar
   }
 }
 
-/** Whether the VM has gone without its host: another site has recovered it, or it was deleted and has left a volume in this copy. */
+/**
+ * Returns whether a copy may hold the last state of a VM that went away without its host. Either another site has
+ * recovered the VM, or the VM was deleted and has left a volume in this copy.
+ */
 function mayBeLast({ agreement, site }: Dependencies, { point, vm }: Copy): boolean {
   const home = agreement.mesh.state.homes[vm]
   if (home?.unsafe === true && home.site !== site) return true
@@ -198,7 +210,7 @@ function forHost(ports: Ports, deps: Dependencies) {
       const record = agreement.site.state.vms[vm]
       if (record === undefined) return undefined
       const abilities = deps.observation().sample(standby)?.sample.abilities
-      // The VM may have got a TPM since its standby was chosen.
+      // The hardware is checked again, because the VM may have gained a TPM, for example, since its standby was chosen.
       const lacking = abilities && hardwareNeeded(specOf(record), abilities)
       if (lacking !== undefined) return lacking
       const unable = whyNoStart(record, standby, abilities, logsOf(agreement))
@@ -214,12 +226,15 @@ function forHost(ports: Ports, deps: Dependencies) {
   } satisfies Partial<HostPorts>
 }
 
-/** The site must survive each single failure: without the host it commits the take, and without the standby the disarming. */
+/**
+ * Returns why the site would lose its majority after a single failure, or undefined. The site must commit the takeover
+ * without the VM's host, and the disarming without the standby.
+ */
 function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): string | undefined {
   const { mesh, site } = deps.agreement
   const voters = votersOf(site.status().configuration).map(peerOf)
   const { hosts, witness } = site.state
-  // The site's log goes on naming a witness that was removed from the mesh.
+  // A witness that was removed from the mesh is excluded, although the site's log still names it.
   const remote = witness === undefined || isRemoved(mesh.state, witness) ? [] : [witness]
   const all = new Set([...voters, ...peersOfSite(mesh.state, deps.site), ...remote])
   const { lacks, silent } = majorityOf(
@@ -248,7 +263,10 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
   return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
 }
 
-/** A copy that is here already has nearly all of it, as after a power cut of the VM's host. So only what differs from that is sent. */
+/**
+ * Downloads a seed point's images. An existing copy on this host has nearly all of the data, as after a power cut of
+ * the VM's host, so only the differences are sent.
+ */
 function* fetchPoint(
   ports: Ports,
   { pull, retention }: Dependencies['images'],
@@ -277,7 +295,8 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
       new Runner(ports.clock).run(fetchPoint(ports, images, point, from, fetching.signal), done)
       return { release: () => fetching.abort() }
     },
-    // After a restore of the data folder, its guest may be the only trace of a take.
+    // The running guest's epoch counts too. After a restore of the data folder, that guest may be the only trace of a
+    // takeover.
     highestEpoch: (vm) =>
       [
         agreement.site.state.vms[vm]?.epoch,

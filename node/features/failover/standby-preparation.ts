@@ -1,7 +1,8 @@
 /**
- * Answers whether a standby could start its VM now, without any other peer. It runs the checks of a start (../moves/start-here.ts), and gets
- * the inputs of a start while the VM's host still answers: the user data with its secrets, the UEFI variables, and the images of changes
- * that wait. It looks at these inputs and at the files of its copy again and again, because each can be lost later.
+ * Answers whether a standby could start its VM now, without any other peer. It runs the checks of a start
+ * (../moves/start-here.ts), and gets the inputs of a start while the VM's host still answers: the user data with its
+ * secrets, the UEFI variables, and the images of pending changes. It checks these inputs and the files of its copy
+ * repeatedly, because each can be lost later.
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
@@ -23,19 +24,28 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoStartHere } from '../moves/start-here.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** What takes less than this to fetch does not disarm the VM. Well within the timeout of a request. */
+/**
+ * The time that a request waits for missing inputs, well within the request's timeout. A download that is faster than
+ * this does not disarm the VM.
+ */
 const ANSWER_MS = 1_000
-/** User data that is left after this is deleted at the peer's next start. */
+/**
+ * How long a standby waits for its first copy in order to clean up unused user data. Data that is left after this is
+ * deleted at the peer's next start.
+ */
 const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
 /** The pause before inputs that were complete are checked again. */
 const RECHECK_MS = 5_000
 
-/** `of` names what is fetched. `outcome` is that of the last attempt. */
+/**
+ * The state of fetching one VM's start inputs. `of` identifies the inputs, and `outcome` is the result of the last
+ * attempt.
+ */
 type Supply = {
   readonly of: string
   readonly cancellation: AbortController
-  /** When the next attempt may begin. Infinity during an attempt. */
+  /** The time at which the next attempt may begin. It is Infinity during an attempt. */
   dueMs: number
   hasUserData?: boolean
   outcome?: Outcome<void>
@@ -66,7 +76,10 @@ export const STANDBY_PREPARATION = {
 export const lacksOf = (why: Words | undefined): { lacks?: string } =>
   why === undefined ? {} : { lacks: shortened(spelled(why), UNPROTECTED_WHY_MAX) }
 
-/** Two VMs of one host can have the same port while the change of one waits for its next start. The older one stays armed. */
+/**
+ * Returns a port conflict with an older VM that this standby would take over too. Two VMs of one host can share a port
+ * while the change of one VM waits for its next start. The older VM stays armed.
+ */
 function whyNotBoth({ agreement, config }: Context, vm: SiteVm): string | undefined {
   const older = heldBy(agreement.site.state, config.identity.peer).copies.filter(
     (other) => other.id < vm.id && specOf(other).failover === 'automatic',
@@ -76,17 +89,20 @@ function whyNotBoth({ agreement, config }: Context, vm: SiteVm): string | undefi
 
 function isStandby({ agreement, config, vms }: Context, id: VmId): boolean {
   const vm = agreement.site.state.vms[id]
-  // The end of an earlier grant deletes the VM's user data.
+  // This host acts as standby only once its own earlier grant has ended, because that end deletes the VM's user data.
   return vm !== undefined && standbyOf(vm) === config.identity.peer && vms.grantOf(id) === undefined
 }
 
-/** Begins an attempt when the needs have changed, the last attempt has failed, or its result is old. */
+/**
+ * Returns the state of fetching a VM's start inputs. A new attempt begins if the inputs have changed, the last attempt
+ * has failed, or its result is old.
+ */
 function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): Supply {
   const { clock } = context.ports
   const { copies } = context.pairs
   const supplies = suppliesAt(context)
   const copy = copies.of(vm.id)
-  // A standby copy that is still to be made brings the images of its own disks.
+  // No images are fetched before the copy exists, because making the copy downloads the images of its disks.
   const images =
     copy === undefined ? [] : [...imagesToStart(vm, copy.point.disks), copy.point.variables ?? []].flat()
   const of = JSON.stringify([vm.epoch, copy?.id, imagesOf(images), userData, specOf(vm).project])
@@ -112,7 +128,10 @@ function supplyFor(context: Context, vm: SiteVm, userData: string | undefined): 
   return supply
 }
 
-/** Storing the user data makes this host a recipient of its secrets. The last step proves that, with the call that a start makes. */
+/**
+ * Fetches and stores a VM's user data, which makes this host a recipient of its secrets. It then opens the secrets with
+ * the same call as a start, to prove that they work.
+ */
 function* supplyUserData(context: Context, vm: SiteVm, supply: Supply): Routine {
   const { ports, secrets } = context
   const read = (): Routine<string | undefined> => waitFor((done) => ports.userData.get(vm.id, done))
@@ -140,7 +159,10 @@ function* supplyImages(context: Context, vm: SiteVm, supply: Supply, needed: Dis
   yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))
 }
 
-/** The user data goes with the copy, but this host may cease to be the standby before it has one. */
+/**
+ * Deletes a VM's user data if this host stops being the standby before it has a copy. Otherwise the user data is
+ * deleted together with the copy.
+ */
 function* deleteUnlessCopied(context: Context, id: VmId): Routine {
   const { agreement, config, pairs, ports, vms } = context
   const hasCopy = (): boolean => pairs.copies.of(id) !== undefined

@@ -1,4 +1,4 @@
-/** What this peer answers as the standby of other hosts' VMs. */
+/** Handles the requests that this peer gets as the standby of other hosts' VMs. */
 import { waitFor } from '../../base/routine.ts'
 import { STANDBY_PREPARATION } from './standby-preparation.ts'
 import type { Handlers } from './context.ts'

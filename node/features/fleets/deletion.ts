@@ -1,4 +1,7 @@
-/** `fleet delete`: frees the name of a fleet that has no VMs any more. Each site then drops its own record (site-deletion.ts). */
+/**
+ * Implements `fleet delete`, which frees the name of a fleet that has no VMs any more. Each site then drops its own
+ * record (site-deletion.ts).
+ */
 import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine } from '../../base/routine.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -8,7 +11,10 @@ import { findFleet, heardOf, survey, type SurveyedSite } from './survey.ts'
 import { showFleet } from './views.ts'
 import type { Context } from './context.ts'
 
-/** For the sites to drop their records, so that a new fleet of that name does not inherit them. */
+/**
+ * The time to wait for the sites to drop their records of a deleted fleet, so that a new fleet of that name does not
+ * inherit them.
+ */
 const FORGET_MS = 15_000
 
 export function* deleteFleet(
@@ -17,7 +23,7 @@ export function* deleteFleet(
 ): Routine<Answer<'fleet.delete'>> {
   const fleet = findFleet(context, name)
   const { isComplete, sites } = survey(context, fleet)
-  // Without its table, any site may be one of the fleet.
+  // If the fleet's table of sites is unavailable, all sites are checked, because any site may belong to the fleet.
   const all = isComplete
     ? sites
     : [...heardOf(context, name)].map(([site, heard]) => ({ ...heard, name: site, row: undefined }))
@@ -49,7 +55,10 @@ function whyInUse({
   return row === 'listed' && !isIdle ? 'is about to create its VMs' : undefined
 }
 
-/** A host in the middle of an upgrade would hold the feature level back for good. */
+/**
+ * Returns why a site blocks the deletion of the fleet of hosts. A host left in the middle of an upgrade would hold the
+ * feature level back permanently.
+ */
 function whyUpgrading(
   fleet: MeshFleet,
   { contact, report }: Pick<SurveyedSite, 'contact' | 'report'>,

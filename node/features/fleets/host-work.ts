@@ -1,4 +1,7 @@
-/** What a host does for the fleets of its site when the leader asks: it downloads images, makes a recovery point, and tries checks. */
+/**
+ * Handles the work that a site's leader asks of a host for its fleets: downloading images, making a recovery point, and
+ * running checks.
+ */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
@@ -24,15 +27,15 @@ type Work = {
 const WAIT_MS = 2_000
 /** The recovery point before a shutdown is kept this long. It is needed only if the snapshot after it fails. */
 const POINT_KEEP_MS = 7 * 86_400_000
-/** A point that no leader has asked for by then is too old for an update. */
+/** The age at which a recovery point that no leader has collected is too old for an update. */
 const POINT_FRESH_MS = 60_000
-/** An update waits so long for another recovery point of its VM, before that counts as a failed attempt. */
+/** An update waits this long for another recovery point of its VM, before that counts as a failed attempt. */
 const TURN_MS = 60_000
 
 const worksOf = memory(() => new Map<string, Work>())
 
 export const FLEET_HOST_WORK = {
-  /** The images stay until the fleet asks for others. */
+  /** Downloads a fleet's images, and keeps them until the fleet asks for other images. */
   *'fleet.fetch'(context, { params: { holders, images, isNext, name } }) {
     const subject = imagesOf(images).join()
     const isBegun = worksOf(context).get(`${name} true`)?.subject === subject
@@ -56,7 +59,10 @@ export const FLEET_HOST_WORK = {
     return { ...(disks && { disks: [...disks] }) }
   },
 
-  /** In the answer, `why` is empty if the VM passes, and absent if it cannot be judged yet. */
+  /**
+   * Runs the checks of a fleet's VM. In the answer, `why` is empty if the VM passes, and absent if the VM cannot be
+   * judged yet.
+   */
   *'fleet.check'({ points, ports, vms }, { params: { name: id, renewal, ...params } }) {
     const grant = vms.grantOf(id)
     const view = vms.view(id)
@@ -80,7 +86,8 @@ export const FLEET_HOST_WORK = {
     const checks = [...new Set([...params.checks, ...(specOf(grant).health?.checks ?? [])])]
     const access = { clock: ports.clock, guests: ports.guestAccess.guests }
     const guest = { id, name: grant.name, spec }
-    // Its agent starts with the container's command. Else the time to bake could pass during the boot.
+    // A container without checks passes once its agent answers, since the agent starts with the container's command.
+    // Otherwise the bake time could elapse during the boot.
     if (checks.length === 0 && isSmallVm(spec)) {
       const hasStarted = yield* suspend<boolean>((resume) => tryAgent(access, guest, resume))
       return answer(hasStarted ? '' : 'its command has not started')

@@ -1,4 +1,4 @@
-/** Lets the download of a release of Godwit reuse the files of the one that is installed. */
+/** Lets the download of a Godwit release reuse the files of the installed release. */
 import type { ImageId } from '../../../protocols/ids.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Context } from './context.ts'

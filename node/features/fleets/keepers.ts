@@ -1,4 +1,7 @@
-/** At the mesh's leader: when a peer that keeps the images of a revision is removed, has another one fetch them. */
+/**
+ * Replaces a removed peer that kept the images of a fleet's revision. The mesh's leader has another peer fetch those
+ * images.
+ */
 import { UNATTENDED } from '../../../protocols/features.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import {
@@ -51,7 +54,10 @@ export const KEEPERS: Loop<Context> = {
   },
 }
 
-/** Of the revisions that a site may still have to fetch. */
+/**
+ * Returns the stable or candidate revision if a peer that kept its images was removed. Sites may still have to fetch
+ * only these two revisions.
+ */
 const lacksKeeper = ({ agreement: { mesh } }: Context, fleet: MeshFleet): ListedRevision | undefined =>
   [stableOf(fleet), candidateOf(fleet)].find((each) =>
     each?.keepers.some((peer) => !(peer in mesh.state.peers)),

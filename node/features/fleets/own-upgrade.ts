@@ -1,9 +1,9 @@
 /**
- * What a host does for the fleet of hosts when its site's leader asks: it checks the revision, prepares it, and hands it to the updater
- * (node/cluster/peers/updater.ts).
+ * Upgrades this host for the fleet of hosts when its site's leader asks. The host checks the revision, prepares it, and
+ * hands it to the updater (node/cluster/peers/updater.ts).
  *
- * Invariant: the leader only chooses the moment. The host takes no revision that its own keys have not signed, and none that is older than
- * the one that it has kept.
+ * Invariant: the leader only chooses the moment. The host accepts a revision only if a key in its `upgrade.signers` has
+ * signed it, and only if it is not older than the host's last stable revision.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { describeFailure } from '../../../protocols/errors.ts'
@@ -22,13 +22,13 @@ import { hostTermsOf } from './rules/host-terms.ts'
 import type { FleetImage } from './rules/revision.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** `listed`: absent for the way back. */
+/** The setup that this host should reach. `listed` is absent for a rollback. */
 type Goal = Omit<Trial, 'phase'> & {
   readonly listed?: ListedRevision
   readonly image?: FleetImage | undefined
 }
 type Preparation = {
-  /** What is prepared; empty once that was given up. */
+  /** A key that identifies the setup being prepared. It is empty once the preparation was abandoned. */
   of: string
   branch?: Branch<void>
   endedMs?: number
@@ -36,9 +36,12 @@ type Preparation = {
   use?: { release(): void }
 }
 
-/** Until a failed preparation is repeated. apt may download much at each attempt. */
+/**
+ * The delay before a failed preparation is retried. It is longer for the operating system, because apt may download a
+ * lot at each attempt.
+ */
 const RETRY_MS = { release: 60_000, os: 300_000 }
-/** The deadline of a rollback, which has no revision to give one. */
+/** The deadline of a rollback, which has no revision to specify a deadline. */
 const DEADLINE_MS = 300_000
 
 const WHY_UNSIGNED = {
@@ -81,7 +84,7 @@ function* advance(
 ): Routine<Pick<HostProgress, 'state' | 'why'>> {
   if (revision === 0) stopPreparing(context)
   const { note, trial } = host.read()
-  // A start has no effect on an updater that is just exiting, so each request repeats it.
+  // Each request starts the updater again, because a start has no effect on an updater that is just exiting.
   if (trial !== undefined) yield* control(host, 'start-updater')
   if (trial !== undefined && !isOutdatedBake(trial, revision)) {
     if (trial.phase === 'keeping' && trial.revision === revision) return { state: 'passed', why: note }
@@ -92,7 +95,8 @@ function* advance(
   const record = host.read()
   if (record.trial !== undefined && !isOutdatedBake(record.trial, revision)) return { state: 'updating' }
   if (record.failed?.revision === revision) return { state: 'failed', why: record.failed.why }
-  // The leader asks for another revision, so it has recorded that failure or no longer needs it.
+  // The failure of an earlier revision is cleared. The leader asks for another revision, so it has recorded that
+  // failure or does not need it.
   if (record.failed !== undefined) yield* write(host, { ...record, failed: undefined })
   if (record.trial === undefined && isInUse(host, record, goal.to)) {
     const holdsLevel = host.heldLevel !== undefined
@@ -109,7 +113,10 @@ function* advance(
   return { state: 'updating' }
 }
 
-/** Such a bake goes on until the next trial begins, because its release may still fail. */
+/**
+ * Returns whether a trial is still baking a revision that the leader has moved on from. Such a bake continues until the
+ * next trial begins, because its release may still fail.
+ */
 const isOutdatedBake = ({ bakeMs, moved, phase, revision }: Trial, wanted: number): boolean =>
   phase === 'baking' && revision !== wanted && bakeMs > 0 && moved === undefined
 
@@ -159,7 +166,10 @@ function* start(
   yield* control(host, 'start-updater')
 }
 
-/** Begins the preparation, which outlasts the request. */
+/**
+ * Returns whether the goal is downloaded and staged. If it is not, this begins the preparation, which outlasts the
+ * request.
+ */
 function* isPrepared(context: Context, host: Upgrades, goal: Goal): Routine<boolean> {
   if (goal.listed === undefined) return true
   const { clock } = context.ports
@@ -198,7 +208,8 @@ function* prepare(
     const { proven, staged } = host.installed()
     if (image && listed && ![proven, staged].includes(image.image)) {
       yield* fetchRelease(context, host, image, listed, work)
-      // A host that has kept no revision cannot tell a rollback from a replay.
+      // A downgrade needs an earlier stable revision on this host. Without one, the host cannot tell a deliberate
+      // rollback from a replayed old revision.
       const mayBeOlder = kept.madeMs > 0 && madeMs > kept.madeMs
       yield* waitFor<void>((done) => host.stage(image.image, mayBeOlder, done))
     }
@@ -208,7 +219,10 @@ function* prepare(
   }
 }
 
-/** The image stays until the next preparation, for the other hosts and sites. */
+/**
+ * Downloads a release and writes it to the host's archive file. The image stays until the next preparation, so that
+ * other hosts and sites can fetch it.
+ */
 function* fetchRelease(
   context: Context,
   host: Upgrades,

@@ -49,7 +49,8 @@ export const FLEET_PUBLISHING = {
         why: `a revision has at most ${REVISION_BYTES_MAX} bytes`,
         next: 'divide the sites among two fleets',
       })
-    // Any other image would become readable as a part of the revision.
+    // Only uploaded parts may be joined. Otherwise a caller could read any image by naming it as a part of the
+    // revision.
     if (!after.every((file) => revisions.isLeased(file)))
       refuse({ code: 'USAGE', why: 'an earlier part of the upload has expired', next: 'repeat the command' })
     const parts: Uint8Array[] = []
@@ -76,7 +77,10 @@ export const FLEET_PUBLISHING = {
   'fleet.keep': (context, { params: { file, from } }) => keep(context, file, [from], false),
 } satisfies Handlers
 
-/** A fleet keeps the images of its revisions, also when no catalog has them any more. */
+/**
+ * Checks that a revision's container images were really converted. An image that an earlier revision had as a container
+ * is accepted, because a fleet keeps its images even when no catalog lists them.
+ */
 function* checkImages(context: Context, { fleet, images }: Revision): Routine {
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
   for (const [name, claim] of Object.entries(images)) {
@@ -143,7 +147,10 @@ function* publish(
   return answer({ isPublished: true, doneBytes: totalBytes })
 }
 
-/** One peer each of other sites: unmetered ones first, and then those that need the images soonest. */
+/**
+ * Chooses the peers that keep copies of a revision, each at a different other site. Unmetered sites come first, then
+ * the sites that need the images soonest.
+ */
 export function chooseHolders(
   context: Context,
   { fleet, sites }: Revision,
@@ -165,7 +172,10 @@ export function chooseHolders(
     .slice(0, Math.min(REVISION_HOLDERS - 1, HOLDERS_TRIED_MAX - without.length))
 }
 
-/** The images come from the sites whose catalogs name them, or from the holders of earlier revisions. */
+/**
+ * Fetches a revision's images to this peer, from the sites whose catalogs name them or from the holders of earlier
+ * revisions.
+ */
 function* keepHere(context: Context, file: DiskImage, { fleet, images }: Revision): Routine<Kept> {
   if (revisionsOf(context).lease(file)?.download !== undefined) return yield* keep(context, file, [], true)
   const earlier = fleetNamed(context.agreement.mesh.state, fleet)?.revisions ?? []
@@ -189,7 +199,7 @@ export function* keepAt(
   const { agreement } = context
   const params = { file, from }
   const replies = yield* parallel(peers, function* (id) {
-    // The mesh's log does not name them yet.
+    // The images are offered to the peer explicitly, because the mesh's log does not name them yet.
     offer(context, id, [file, images])
     return { id, kept: yield* attempt(ask(context, id, 'fleet.keep', params, { timeoutMs: KEEP_MS })) }
   })

@@ -1,7 +1,9 @@
 /**
- * The revisions of fleets on this peer: fetched when they are first needed, checked, and kept while the mesh's log lists them.
+ * Fetches the revisions of fleets when this peer first needs them, checks them, and keeps them while the mesh's log
+ * lists them.
  *
- * A revision's *holders* (`keepers` in the log) also keep its images. They fetch them before the log has it, so until then a lease holds them.
+ * A revision's *holders* (`keepers` in the log) also keep its images. They fetch the images before the revision is
+ * committed, so until then a lease protects the images from deletion.
  */
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
@@ -30,11 +32,17 @@ type Lease = {
   download?: { cancel(): void }
 }
 
-/** After the last request of the command that publishes. It asks every second. */
+/**
+ * How long an unpublished revision is kept after the publishing command's last request. The command repeats its request
+ * every second.
+ */
 const LEASE_MS = 300_000
-/** A revision is uploaded in up to 16 parts, and `apply` publishes one fleet after the other. */
+/**
+ * The most files that are leased at once. A revision is uploaded in up to 16 parts, and `apply` publishes one fleet
+ * after another.
+ */
 const LEASES_MAX = 16 * FLEETS_MAX
-/** A download that has failed is not repeated sooner. */
+/** The delay before a failed download of a revision is retried. */
 const RETRY_MS = 3_000
 
 export const revisionsOf = memory((context: Context) => new Revisions(context))
@@ -66,7 +74,10 @@ class Revisions {
     return this.#leases.size > 0
   }
 
-  /** For a site that is to run it: it is the revision that the log says, and has the signature that this host requires. */
+  /**
+   * Returns a revision for a site that will run it. Verifies that it matches the entry in the mesh's log, and has the
+   * signature that this host requires.
+   */
   *get(listed: ListedRevision): Routine<Revision> {
     const read = yield* this.load(listed)
     const { fleet, number, project } = read.revision
@@ -78,7 +89,10 @@ class Revisions {
     return isSame ? this.#trusted(read) : refuseInvalid('the one that the log names')
   }
 
-  /** For showing and judging. Undefined until it is here; it is fetched meanwhile. */
+  /**
+   * Returns a cached revision, for display and for judging a rollout. If it is not cached, this starts its download and
+   * returns undefined.
+   */
   peek(listed: ListedRevision): Revision | undefined {
     const { image } = listed.file
     if (!this.#cache.has(image) && !this.#loading.has(image)) this.#runner.run(this.load(listed))
@@ -86,7 +100,7 @@ class Revisions {
     return read?.ok ? read.value.revision : undefined
   }
 
-  /** Unlike `get`, this does not check the signature. */
+  /** Returns a revision's parsed file, downloading it if necessary. Unlike `get`, this does not check the signature. */
   *load(located: Located): Routine<RevisionFile> {
     const { image } = located.file
     const cached = this.#cache.get(image)
@@ -103,9 +117,9 @@ class Revisions {
     if (!stored.ok) {
       yield* waitFor((done) => {
         const download = pull(
-          // All waves wait until the leader has it, so no budget holds that back.
+          // The mesh leader's download ignores data budgets, because all waves wait until the leader has the revision.
           { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
-          // No signature is checked yet, and the file may be any image.
+          // An oversized download is cancelled. No signature has been checked yet, so the file could be any image.
           ({ doneBytes }) => doneBytes > REVISION_BYTES_MAX && this.#runner.after(0, () => download.cancel()),
           done,
         )
@@ -115,7 +129,7 @@ class Revisions {
     return must(stored) ?? refuseInvalid('of the size that was named')
   }
 
-  /** Other peers that have its images. A download also asks those that are connected. */
+  /** Returns the other reachable peers that keep a revision's images. A download also asks all connected peers. */
   holders({ keepers }: Located): PeerId[] {
     const { config, observation } = this.#context
     return keepers.filter((peer) => peer !== config.identity.peer && observation.liveness.reaches(peer))
@@ -125,7 +139,7 @@ class Revisions {
     return this.#leases.has(image)
   }
 
-  /** Keeps a file on this peer for a while. Undefined: too many are kept. */
+  /** Keeps a file on this peer for another LEASE_MS. Returns undefined if too many files are leased. */
   lease({ image }: DiskImage): Lease | undefined {
     if (!this.#leases.has(image) && this.#leases.size >= LEASES_MAX) return undefined
     const lease = this.#leases.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
@@ -134,7 +148,10 @@ class Revisions {
     return lease
   }
 
-  /** Fetches a revision with its images, unless that has begun. After a failure was taken from the lease it begins again. */
+  /**
+   * Starts to fetch a revision with its images, unless that has begun. Once the caller has cleared a failure from the
+   * lease, the next call starts again.
+   */
   keep(lease: Lease, located: Located, isOwn: boolean): void {
     if (lease.download !== undefined) return
     lease.download = { cancel: () => {} }
@@ -174,7 +191,10 @@ class Revisions {
     }
   }
 
-  /** In memory stay the newest and the stable revision of each fleet, and the one that was read last. */
+  /**
+   * Caches a revision. The cache keeps only each fleet's newest and stable revision, and the revision that was read
+   * last.
+   */
   #remember(image: ImageId, read: Outcome<RevisionFile>): void {
     const used = fleetsOf(this.#context.agreement.mesh.state).flatMap((fleet) => [
       stableOf(fleet),
@@ -192,13 +212,17 @@ class Revisions {
       if (untilMs > ports.clock.nowMs()) continue
       this.#leases.delete(image)
       if (end === undefined) download?.cancel()
-      // Only a part of an upload is discarded. The log may list a whole revision before this peer learns of it.
+      // Only upload parts are discarded at once. A complete revision may already be in the mesh's log without this peer
+      // knowing.
       if (download === undefined) retention.discard([image])
     }
   }
 }
 
-/** Fails if this peer lacks the file. Returns undefined if its size is wrong, which no download would mend. */
+/**
+ * Reads a revision's file from the local store, and fails if it is missing. Returns undefined if its size is wrong,
+ * which no download would fix.
+ */
 function* readStored(ports: Ports, file: DiskImage): Routine<Uint8Array | undefined> {
   const manifest = yield* waitFor<Manifest>((done) => ports.manifests.get(file.image, done))
   if (manifest.bytes !== file.bytes || file.bytes > REVISION_BYTES_MAX) return undefined

@@ -1,4 +1,7 @@
-/** `fleet.rollback`: withdraws the candidate, or publishes an earlier revision under a new number. A peer has no key, so that is unsigned. */
+/**
+ * Implements `fleet.rollback`, which withdraws the candidate revision or publishes an earlier revision under a new
+ * number. A peer has no signing key, so the new revision is unsigned.
+ */
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -38,7 +41,7 @@ export function* revisionOf(context: Context, name: string, number: number): Rou
   return must(readRevision(Buffer.from(text))).revision
 }
 
-/** Returns a warning for each peer that has refused to keep the revision. */
+/** Publishes a revision, and returns a warning for each peer that has refused to keep a copy. */
 function* publish(
   context: Context,
   { newest, stable }: Answer<'fleet.base'>,

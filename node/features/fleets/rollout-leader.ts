@@ -1,4 +1,7 @@
-/** At the mesh's leader: judges each candidate, and commits the next step. It remembers nothing, so the next leader goes on at once. */
+/**
+ * Drives rollouts on the mesh's leader: judges each fleet's candidate revision, and commits the next step. The loop
+ * keeps no state, so a new leader continues at once.
+ */
 import { STOPPED_BY_MAX } from '../../../protocols/limits.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
@@ -14,7 +17,7 @@ type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'
   readonly why?: string
 }
 
-/** Between two looks at the digests, while there is a candidate. */
+/** The interval at which the sites' digests are checked while a fleet has a candidate revision. */
 const LOOK_MS = 500
 
 export const ROLLOUTS: Loop<Context> = {
@@ -32,7 +35,7 @@ export const ROLLOUTS: Loop<Context> = {
   },
 }
 
-/** Fails with FLEET_CHANGED if another step came first. */
+/** Commits one step of a rollout and records its event. Fails with FLEET_CHANGED if another step was committed first. */
 export function* takeStep(
   context: Context,
   fleet: MeshFleet,

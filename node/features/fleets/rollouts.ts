@@ -1,4 +1,7 @@
-/** `fleet list`, `status` and `history`; an operator's steps of a rollout; and what a command needs to plan the next revision. */
+/**
+ * Handles `fleet list`, `fleet status` and `fleet history`, an operator's steps of a rollout, and the queries with
+ * which a command plans the next revision.
+ */
 import { refuse } from '../../../protocols/outcome.ts'
 import { poll, type Routine, within } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -16,7 +19,10 @@ import type { Context, Handlers } from './context.ts'
 
 /** A list waits this long for tables of sites that this peer has to fetch, and for the mesh's leader. */
 const LIST_MS = 2_000
-/** After a recovery of the mesh's log. A site that is away may run lost revisions, and no number may mean two. */
+/**
+ * The revision numbers that are skipped after a recovery of the mesh's log. An unreachable site may run revisions that
+ * the log has lost, and no number may be used twice.
+ */
 const NUMBERS_SKIPPED = 100
 
 export const ROLLOUT_HANDLERS = {

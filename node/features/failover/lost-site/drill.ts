@@ -1,10 +1,10 @@
 /**
  * `site recover --drill` tests whether the VMs of a site can be recovered, and leaves that site alone:
  *
- *   start a clone of each without a network, in order ─▶ run its checks ─▶ delete all clones
+ *   start a clone of each VM without a network, in order ─▶ run its checks ─▶ delete all clones
  *
- * The clones run at the same time, as after a real recovery.
- * Their names end with the job's id, so that they are also deleted after a restart of this peer.
+ * The clones run at the same time, as after a real recovery. Their names end with the job's id, so that they are also
+ * deleted after a restart of this peer.
  */
 import { ulidOfVm } from '../../../../protocols/ids.ts'
 import { CHECKS_MAX } from '../../../../protocols/limits.ts'
@@ -25,7 +25,7 @@ export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobR
   const checking: Branch<void>[] = []
   for (const step of plan.steps) {
     const { point, vm } = step
-    // Long names may begin alike.
+    // A long name is replaced by the VM's id, because `drillName` truncates names and two of them may begin alike.
     const as = drillName({ id: job.id, subject: vm.as.length > 32 ? ulidOfVm(vm.id).toLowerCase() : vm.as })
     const clone = { as, isolated: true, start: true, host: vm.toId }
     const created = yield* attempt(createFrom(context, job, point, clone))

@@ -40,10 +40,10 @@ import type { Context } from '../context.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
-  /** The only host that may get VMs. */
+  /** The only host that may get the recovered VMs, if the operator has named a host. */
   readonly host: PeerId | undefined
 }
-/** A VM that is ready to come back. */
+/** A VM that can be recovered, with its recovery point and its new spec. */
 export type Step = { readonly vm: VmRecovery; readonly point: Point; readonly spec: string }
 export type Plan = { readonly view: RecoveryPlan; readonly steps: readonly Step[]; readonly first?: Failure }
 
@@ -55,9 +55,9 @@ type Replica = {
 }
 type Candidate = KnownVm & Replica & { readonly spec: string }
 
-/** Each search asks all peers. */
+/** The number of VMs whose replicas are searched in parallel. Each search asks all peers. */
 const SEARCHES_AT_ONCE = 4
-/** Until the peers count a silent site as lost, also after a restart of this one. */
+/** The time until the peers count a silent site as lost, even if this peer has just restarted. */
 const DOUBT_MS = 30_000
 const NO_PLAN = { why: '', as: '', to: '', toId: '', point: null, lostMs: null }
 
@@ -89,7 +89,7 @@ function whyNotLost(
 function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
   if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
   const catalog = yield* findPoints(context, vm.id, false)
-  // During a drill the site's own hosts answer too.
+  // Points on the site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a real loss.
   const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
     context.agreement.mesh.state.peers[peer]?.site !== site.id
   const points = catalog.points
@@ -121,7 +121,7 @@ function* planOf(
   const ready = found.flatMap(({ vm, replica }): Candidate[] =>
     replica.ok ? [{ ...vm, ...replica.value, spec: withBridges(replica.value.point, order.bridges) }] : [],
   )
-  // A point is a sign of life too.
+  // The time of a recovery point also proves that the site was still alive then.
   const lastMs = heardMs && Math.max(heardMs, ...ready.map(({ point }) => point.atMs))
   const names = new Map([
     ...earlier.map(({ name, was }) => [was, name] as const),
@@ -140,7 +140,8 @@ function* planOf(
     })
     const lostMs = Math.max(0, Math.round((lastMs ?? ports.clock.wallMs()) - point.atMs))
     const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
-    // A real recovery goes ahead, because `vm seal` needs the VM at a site that answers.
+    // Secrets that cannot be opened fail only a drill. A real recovery goes ahead, because `vm seal` needs the VM at a
+    // site that answers.
     if (sealed !== undefined && order.drill)
       return { vm: { ...vm, state: 'impossible', why: sealed }, point, spec }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
@@ -191,7 +192,10 @@ function* planOf(
   return { view, steps: planned.filter(({ vm }) => vm.state === 'ready'), ...(first && { first }) }
 }
 
-/** A VM whose name this site has already gets that of its old site added, or else the end of its id. */
+/**
+ * Maps each VM's old name to its name at this site. A name that is taken gets the old site's name as a suffix, or else
+ * the end of the VM's id.
+ */
 function namesOf(
   { reservations, vms }: SiteState,
   site: string,
@@ -207,7 +211,10 @@ function namesOf(
   })
 }
 
-/** One that holds the point, if the VM fits there. `site` has the VMs that were placed before it. */
+/**
+ * Chooses the host for a recovered VM, preferring a host that has its recovery point. `site` includes the VMs that the
+ * plan has already placed.
+ */
 function hostFor(
   context: Context,
   { mesh, site }: Logs,
@@ -234,7 +241,11 @@ function hostFor(
     : failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8) })
 }
 
-/** A VM changes its home only in the mesh's log. A member that is left has the newest copy of it. */
+/**
+ * Returns MESH_LOST if the mesh has no majority without the lost site. The mesh must then be recovered first, because a
+ * VM changes its home only in the mesh's log. The failure names a surviving member, which has the newest copy of that
+ * log.
+ */
 function whatComesFirst(context: Context, site: Order['site']): Failure | undefined {
   const { mesh } = context.agreement
   const { configuration } = mesh.status()

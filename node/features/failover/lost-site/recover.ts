@@ -1,10 +1,11 @@
 /**
- * `site recover`: brings the VMs of a lost site back as plan.ts has decided. A job in the site that gets them takes one after the other,
- * each by a job on its new host:
+ * Implements `site recover`, which brings the VMs of a lost site back as plan.ts has decided. A job in the destination
+ * site recovers one VM after another, each through a job on its new host:
  *
  *   download the point ─▶ commit `vm-recover` in the mesh's log ─▶ the host makes the disks, and starts the guest (node/features/moves/host/homes.ts)
  *
- * Invariant: that entry is the only change, and all else follows from it. So a repeated command goes on with the VMs that lack it.
+ * Invariant: that entry is the only change, and all else follows from it. So a repeated command goes on with the VMs
+ * that lack it.
  */
 import { PAIRS } from '../../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
@@ -32,7 +33,7 @@ import { Report } from './report.ts'
 import { lacksRole } from '../../../toolkit/own-rights.ts'
 import type { Context, Handlers } from '../context.ts'
 
-/** For a plan, which waits for peers that do not answer. */
+/** The timeout for making a recovery plan, which has to wait for peers that do not answer. */
 const PLAN_MS = 60_000
 
 export const SITE_RECOVERY = {
@@ -77,7 +78,10 @@ export const SITE_RECOVERY = {
   },
 } satisfies Handlers
 
-/** The handler continues only in the site that gets the VMs, because only a peer of that site knows its hosts. */
+/**
+ * Forwards the call to the destination site if necessary. The handler continues only there, because only that site's
+ * peers know its hosts.
+ */
 function* atTarget(context: Context, call: Call<Params<'site.recover.plan'>>): Routine<Order> {
   const { bridges, drill, name, to } = call.params
   const { state } = context.agreement.mesh
@@ -101,7 +105,7 @@ function* recoverAll(context: Context, job: Job, { site }: Order, plan: Plan): R
   return report.conclude()
 }
 
-/** Has the VM's new host take it. @returns The VM's state, for the report. */
+/** Has a VM's new host recover the VM, and returns the VM's resulting state as text for the report. */
 function* recoverVm(context: Context, job: Job, from: string, { point, spec, vm }: Step): Routine<string> {
   const { id: name, lostMs, start, toId } = vm
   const params = { name, from, point: point.id, spec, start, lostMs: lostMs ?? 0 }
@@ -148,7 +152,7 @@ function* take(context: Context, job: Job, point: Point, order: Params<'recovery
   ports.events.record('vm-recovered', { vm, name, site, point: point.id, job: job.id })
   return yield* untilStarted(context, { id: vm, name }, () => {
     const started = startedHere(context, { id: vm, name }, job.id)
-    // The site's log gets the VM after its host does.
+    // The job also waits for the site's log, which records the VM only after its host has it.
     if (started === undefined || agreement.site.state.vms[vm] === undefined) return undefined
     return { ...describePoint(point), ...started }
   })

@@ -1,4 +1,7 @@
-/** VMs that came to their present site by `site recover`, as the mesh's log has them. It forgets that when they move on. */
+/**
+ * Lists the VMs that `site recover` has brought to their present site, according to the mesh's log. The log forgets a
+ * recovery when the VM moves to another site.
+ */
 import { movesHome } from '../../../toolkit/arriving-vms.ts'
 import type { Context } from '../context.ts'
 
@@ -13,7 +16,7 @@ export function recoveredVms({ agreement: { mesh } }: Context): RecoveredVm[] {
   })
 }
 
-/** `from` and `to`: names of sites. `was`: its name at `from`. */
+/** A recovered VM. `from` and `to` are site names, and `was` is the name that the VM had at `from`. */
 export type RecoveredVm = {
   readonly id: string
   readonly name: string

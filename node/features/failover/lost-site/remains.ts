@@ -1,4 +1,7 @@
-/** What the peers of other sites have of a site that may be lost: when they last heard it, replicas of its VMs, and copies of its log. */
+/**
+ * Collects what the peers of other sites have of a site that may be lost: the time of their last contact, replicas of
+ * its VMs, and copies of its log.
+ */
 import type { VmId } from '../../../../protocols/ids.ts'
 import { SITE_VMS_MAX, WATCH_MS } from '../../../../protocols/limits.ts'
 import { attempt, firstOf, parallel, type Routine } from '../../../base/routine.ts'
@@ -15,21 +18,24 @@ export type KnownVm = {
   readonly name: string
   readonly start: boolean
   readonly hasReplica: boolean
-  /** It has replicas, but the site has deleted it. */
+  /** Whether the site had deleted the VM, although replicas of it remain. */
   readonly isGone: boolean
 }
 export type Remains = {
-  /** A peer of the site that has just answered one of the others; empty if none. */
+  /** The name of a peer of the site that has just answered a probe, or an empty string if no peer has. */
   readonly answers: string
-  /** Since any peer has heard of the site. Undefined if none has since its own start. */
+  /**
+   * The time since any peer last heard from the site. It is undefined if no peer has heard from the site since that
+   * peer started.
+   */
   readonly silentMs: number | undefined
   readonly isListed: boolean
-  /** Those whose home it still is. */
+  /** The VMs whose home is still that site. */
   readonly vms: readonly KnownVm[]
   readonly missing: readonly string[]
 }
 
-/** Several round trips over a satellite. */
+/** The timeout for probing a peer of the lost site, which allows several round trips over a satellite link. */
 const PROBE_MS = 3_000
 
 export const REMAINS = {
@@ -49,14 +55,14 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   const { agreement, copies, observation, points, ports, startedMs } = context
   const { state } = agreement.mesh
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
-  // A quiet site publishes nothing for hours, and is still there as long as membership says so.
+  // Membership is consulted as well as the digest's age, because a quiet site may publish nothing for hours.
   const missed = peersOfSite(state, site).flatMap((peer) => {
     const sinceMs = observation.liveness.silent.get(peer)
     if (observation.liveness.reachability(peer).reachable) return 0
     return sinceMs === undefined ? [] : ports.clock.wallMs() - sinceMs
   })
   const ages = [observation.digest(site)?.ageMs, ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS)]
-  // A peer has heard nothing from before its start.
+  // Ages that reach back before this peer's start are dropped, because the peer heard nothing then.
   const known = ages.filter((ms): ms is number => ms !== undefined && ms < ports.clock.nowMs() - startedMs)
   const replicas = points.holdings.vms().flatMap((id) => {
     const point = points.holdings.of(id).findLast(({ role }) => role === 'replica')?.point
@@ -95,7 +101,10 @@ export function* findRemains(context: Context, site: string): Routine<Remains> {
   }
 }
 
-/** Replicas outlive their VM, so they count alone only where neither a digest nor a copy of the log lists the site's VMs. */
+/**
+ * Lists the VMs of a lost site. Replicas outlive their VM, so a replica proves that a VM exists only if neither a
+ * digest nor a log copy lists the site's VMs.
+ */
 function vmsOf(
   context: Context,
   site: string,
@@ -116,7 +125,7 @@ function vmsOf(
   const vms = new Map<VmId, KnownVm>(
     [...listed].map(([id, vm]) => [id, { ...vm, hasReplica: held.has(id), isGone: false }]),
   )
-  // Of several VMs with one name, only that with the newest replica can still exist.
+  // If several VMs share a name, only the VM with the newest replica can still exist.
   const names = new Set([...listed.values()].map(({ name }) => name))
   for (const { id, name } of replicas) {
     if (vms.has(id)) continue

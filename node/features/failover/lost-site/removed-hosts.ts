@@ -1,4 +1,7 @@
-/** What the removal of hosts has left behind, for `godwit status`: groups that can elect no leader, and sites without a host. */
+/**
+ * Finds the damage that removing hosts has left, for `godwit status`: groups that cannot elect a leader, and sites
+ * without a host.
+ */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
 import type { Routine } from '../../../base/routine.ts'
@@ -28,7 +31,10 @@ export function leftByRemovals(context: Context) {
   return { lostGroups, abandonedSites, unledSites }
 }
 
-/** Judges by the newest log that any peer has. @returns No group if it is not lost, and undefined if that is unknown. */
+/**
+ * Asks the peers whether a site's group has lost its majority, judging by the newest log that any peer has.
+ * @returns The lost group, an empty list if the group is not lost, or undefined if that is unknown.
+ */
 export function* askIfLost(context: Context, name: string): Routine<LostGroup[] | undefined> {
   const { holders, silent: unheard } = yield* findHolders(context, siteGroupOf({ siteName: name }))
   const { peers, sites } = context.agreement.mesh.state
@@ -39,7 +45,8 @@ export function* askIfLost(context: Context, name: string): Routine<LostGroup[] 
   if (newest !== undefined && !lacksMajority(context, newest.voters)) return []
   // A host that has not answered may lead the site, with other voters than a log copy knows of.
   if (unheard.some(isHost) && !holders.some(({ peer }) => isHost(peer))) return undefined
-  // A host also has the entries that it has not applied yet.
+  // A host of the site is preferred to an equally new log copy, because a host also has the entries that it has not
+  // applied yet.
   const best =
     holders.find(
       ({ generation, index, peer }) =>
@@ -87,6 +94,9 @@ function lostGroupOf(
 export type LostGroup = {
   readonly name: string
   readonly holder: Place | undefined
-  /** Peers that may have a newer copy, and have not answered. Undefined until the peers were asked. */
+  /**
+   * The peers that may have a newer copy of the log but have not answered. The field is undefined until the peers have
+   * been asked.
+   */
   readonly silent?: readonly string[]
 }

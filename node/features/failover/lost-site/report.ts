@@ -1,6 +1,6 @@
 /**
- * What became of each VM in a recovery or a drill. It is the result of the job, also of one that has failed: for a VM named web the keys
- * `web.outcome`, `web.detail`, `web.on`, `web.time`, `web.lostMs` and `web.tookMs`.
+ * Records the outcome for each VM of a site recovery or drill. The report is the job's result, even if the job fails.
+ * For a VM named web it has the keys `web.outcome`, `web.detail`, `web.on`, `web.time`, `web.lostMs` and `web.tookMs`.
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { type Outcome, refuse } from '../../../../protocols/outcome.ts'
@@ -11,7 +11,7 @@ import type { Plan } from './plan.ts'
 import type { Context } from '../context.ts'
 
 const DETAIL_LENGTH_MAX = 300
-/** In the error of the job. */
+/** The most failed VMs that the job's error names. */
 const NAMES_MAX = 16
 
 export class Report {
@@ -22,7 +22,10 @@ export class Report {
   readonly #result: Record<string, string> = {}
   readonly #failed = new Set<string>()
 
-  /** A VM without a replica was not protected, so it is listed, but fails nothing. */
+  /**
+   * Begins the report with the VMs that the plan skips. A VM without a replica was not protected, so it is listed, but
+   * fails the job only if no VM can be recovered.
+   */
   constructor(context: Context, job: Job, { view }: Plan) {
     this.#context = context
     this.#job = job
@@ -45,7 +48,10 @@ export class Report {
     }
   }
 
-  /** @param atMs When it was ready. */
+  /**
+   * Records the outcome for one VM.
+   * @param atMs The time at which the VM became ready.
+   */
   add(vm: VmRecovery, outcome: Outcome<string>, atMs = this.#context.ports.clock.nowMs()): void {
     if (!outcome.ok) return this.#set(vm, 'failed', describeFailure(outcome.failure))
     this.#result[`${vm.name}.tookMs`] = `${Math.round(atMs - this.#beganMs)}`

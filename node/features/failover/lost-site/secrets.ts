@@ -1,4 +1,7 @@
-/** Whether the site that recovers a VM can open the secrets in its recovery point. A drill's clone gets no secrets, so it would not show that. */
+/**
+ * Checks whether the site that recovers a VM can open the secrets in its recovery point. A drill's clone gets no
+ * secrets, so starting the clone would not test that.
+ */
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import type { Point } from '../../../../protocols/points.ts'
@@ -11,7 +14,10 @@ import type { Context } from '../context.ts'
 /** The time allowed for downloading one chunk from a holder that has just answered. */
 const READ_MS = 5_000
 
-/** The result is also undefined if the user data cannot be read now, because the recovery then reports that itself. */
+/**
+ * Returns why this site cannot open a point's secrets, or undefined if it can. Unreadable user data also gives
+ * undefined, because the recovery reports that failure itself.
+ */
 export function* whySealed(
   context: Context,
   point: Point,

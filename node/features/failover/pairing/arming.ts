@@ -1,4 +1,7 @@
-/** When a VM with a copy in sync is armed: only while a takeover is really possible. Pure. */
+/**
+ * Decides whether a VM whose copy is in sync may be armed, which it may only while a takeover is really possible. The
+ * code is pure.
+ */
 import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../../../protocols/limits.ts'
 import { firstDefined } from '../../../base/collections.ts'
 
@@ -8,20 +11,23 @@ export type Conditions = {
   readonly isStandbyStopping: boolean
   readonly isMoving: boolean
   readonly standby: string
-  /** After the name of the VM's host, and after that of its standby. */
+  /**
+   * The reason why the VM's host is unavailable, as a phrase that follows the host's name. `whyStandbyAway` is the same
+   * for the standby.
+   */
   readonly whyHostAway: string | undefined
   readonly whyStandbyAway: string | undefined
   readonly hasRoom: boolean
   readonly whyRuledOut?: string | undefined
   readonly whyUnprepared?: string | undefined
   readonly whyNoMajority: string | undefined
-  /** For how long no renewal of its lease was confirmed. */
+  /** The time since the standby last confirmed a renewal of the VM's lease. */
   readonly silentMs: number
 }
 
 export const SOON = `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`
 
-/** The first reason counts. */
+/** The reasons against arming a VM. The first reason that applies is reported. */
 const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
   (c) => !c.isAutomatic && 'its failover is not automatic',
   (c) => c.isStopping && 'the peer of its host is stopping',

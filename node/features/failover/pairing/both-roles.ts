@@ -1,4 +1,7 @@
-/** Synchronous copies and failover on this peer (docs/internals/design.md, Failover): for its own VMs, and for those of other hosts. */
+/**
+ * Combines a peer's two roles in synchronous copies and failover (docs/internals/design.md, Failover): host of its own
+ * VMs, and standby for the VMs of other hosts.
+ */
 import type { VmId } from '../../../../protocols/ids.ts'
 import { all } from '../../../base/tasks.ts'
 import type { Copies } from '../../../drivers/pairing.ts'
@@ -13,6 +16,9 @@ export type Pairs = {
   markOf(vm: VmId): CopyMark | undefined
 }
 
-/** Before the peer stops. `done` once it neither holds nor renews a lease, or after DISARM_STOP_MS. */
+/**
+ * Disarms both roles before the peer stops. Calls `done` once the peer neither holds nor renews a lease, or after
+ * DISARM_STOP_MS.
+ */
 export const disarm = ({ host, standby }: Pick<Pairs, 'host' | 'standby'>, done: () => void): void =>
   all([host, standby], (half, next) => half.disarm(next), done)

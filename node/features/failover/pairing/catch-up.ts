@@ -1,10 +1,11 @@
 /**
- * Brings the copy of one guest up to date, and pairs them.
+ * Brings the synchronous copy of one guest up to date, and links the guest to it.
  *
  *   ask the standby to open the copy ─┬─ open ─────▶ send the blocks that differ ─▶ paired ─▶ settle
  *                                     └─ missing ──▶ note changed blocks for a new copy ─▶ make a point ─▶ ask again, with the point
  *
- * Invariant: blocks are noted from before the point is made, so the point and those blocks together are the disks.
+ * Invariant: changed blocks are tracked from before the point is made, so the point and those blocks together are the
+ * disks.
  */
 import type { Failure } from '../../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../../protocols/ids.ts'
@@ -18,20 +19,23 @@ import type { CopyAddress } from '../../../drivers/pairing.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import type { HostPorts } from './ports.ts'
 
-/** Between attempts; doubles with each failure. */
+/** The bounds of the retry delay, which doubles with each failure. */
 const AGAIN_MS = { first: 500, last: 15_000 }
-/** More doublings change nothing. */
+/** The cap on the failure count. By then the retry delay has reached its maximum. */
 const FAILURES_MAX = 8
-/** Refusals in a row by a standby whose log is behind: 10 s of them. A log that cannot be written stays behind. */
+/**
+ * The number of consecutive refusals (10 s) that are tolerated from a standby whose log lags. The limit is needed
+ * because an unwritable log never catches up.
+ */
 const STALE_MAX = 20
 
 export class CatchUp {
-  /** The copy that the standby is to have. */
+  /** The id of the copy that the standby should have. */
   copy: string | undefined
   /** The standby's session, while the guest is paired with it. */
   session: string | undefined
   isSettled = false
-  /** Of the newest attempt, and since when they fail. */
+  /** The failure of the latest attempt, and the time since which attempts have been failing. */
   failure: { readonly failure: Failure; readonly sinceMs: number } | undefined
   readonly #ports: HostPorts
   readonly #runner: Runner
@@ -50,13 +54,16 @@ export class CatchUp {
     return this.#ports.clock.nowMs() >= this.#againMs
   }
 
-  /** Another standby, or one that is back, gets an attempt at once. */
+  /** Resets the backoff, so that a new standby, or a standby that has returned, is tried at once. */
   forgetFailures(): void {
     this.failure = undefined
     this.#failures = this.#stale = this.#againMs = 0
   }
 
-  /** Takes the next step of the diagram above. `isWanted`: whether the note still asks for it. */
+  /**
+   * Takes the next step of the diagram at the top of this file. `isWanted` returns whether the host's pair record still
+   * calls for the catch-up.
+   */
   advance(note: PairNote, isWanted: () => boolean, answer: () => void): void {
     this.#runner.run(this.#advance(note, isWanted), this.#noting(answer))
   }
@@ -102,7 +109,8 @@ export class CatchUp {
   }
 
   *#pair({ vm }: PairNote, address: CopyAddress): Routine {
-    // From here on the driver forgets blocks that the copy has, so the point could not make another one.
+    // The seed point is released. From here on the driver stops tracking blocks that the copy has, so the point could
+    // not seed another copy.
     this.#endSeed()
     this.session = address.session
     this.isSettled = false
@@ -111,7 +119,10 @@ export class CatchUp {
     this.#ports.events.record('copy-caught-up', { vm, name, bytes })
   }
 
-  /** A log that is behind at the standby for a moment, or a capture in progress, is no fault of the standby. */
+  /**
+   * Returns a callback that records an attempt's outcome and sets the backoff. A briefly lagging log at the standby, or
+   * a capture in progress, does not count as the standby's fault.
+   */
   #noting(answer: () => void): Done<unknown> {
     return (outcome) => {
       const nowMs = this.#ports.clock.nowMs()

@@ -1,9 +1,11 @@
 /**
- * What the host of a VM does next for its pair (protocols/pairs.ts). Pure: host.ts performs the steps.
+ * Decides what the host of a VM does next for its pair (protocols/pairs.ts). The code is pure, and host.ts performs the
+ * steps. The *terms* of a pair are its numbered state in the site's log. The *note* is the host's own record of them on
+ * disk.
  *
  * Invariants:
  *   - The host has a lease on disk, and the keeper a fence, before it proposes terms that arm the VM.
- *   - The lease stays until no take can follow from those terms. Until then the guest runs only while the standby renews it, keeps its
+ *   - The lease stays until no takeover can follow from those terms. Until then the guest runs only while the standby renews it, keeps its
  *     copy, and is not started again.
  *   - A guest writes without its copy only after `behind` is on the host's disk.
  */
@@ -17,27 +19,39 @@ import { type Recovering, silentIn } from '../../../state/recovery.ts'
 
 export type Sight = {
   readonly vm: VmId
-  /** Of this host's grant. */
+  /** The epoch of this host's grant for the VM. */
   readonly epoch: Epoch
   readonly incarnation: number
   readonly note: PairNote | undefined
-  /** Of the site's log, as far as this host has applied it. */
+  /** The generation of the site's log, as far as this host has applied that log. */
   readonly generation: number
-  /** Whether that log places the VM here under the epoch of the grant, and its terms for that epoch. */
+  /**
+   * Whether the site's log places the VM on this host under the grant's epoch. `agreed` is the log's pair state for
+   * that epoch.
+   */
   readonly isPlaced: boolean
   readonly agreed: Pair | undefined
-  /** Undefined without a guest. */
+  /** The state of the guest's link to its copy, or undefined if no guest runs. */
   readonly link: Link | undefined
-  /** The host that is to have the copy, the copy that it is to have, and whether the VM's memory is to be reserved there. */
+  /**
+   * The host that should be the standby. `copy` is the id of the copy that it should have, and `reserves` says whether
+   * the VM's memory should be reserved there.
+   */
   readonly standby: PeerId | undefined
   readonly copy: string | undefined
   readonly reserves: boolean
-  /** Why the guest is to be without its copy now, and why it is not to be armed. */
+  /**
+   * The reason, if any, why the guest should currently run without its copy. `whyNotArmed` is the reason why it should
+   * not be armed.
+   */
   readonly whyAlone: string | undefined
   readonly whyNotArmed: string | undefined
-  /** The standby knows that the copy has caught up. */
+  /** Whether the standby knows that the copy has caught up. */
   readonly isSettled: boolean
-  /** Of the note's lease: the keeper has its fence; the standby has promised never to take the VM under it. */
+  /**
+   * Whether the keeper enforces the recorded lease with a fence. `isWaived` means that the standby has promised never
+   * to take the VM under that lease.
+   */
   readonly isFenced: boolean
   readonly isWaived: boolean
   readonly isInDoubt: boolean
@@ -48,10 +62,14 @@ export type Step =
   | { readonly kind: 'write'; readonly note: PairNote }
   | { readonly kind: 'propose' | 'ask-waiver' | 'lift-fence' | 'unpair' | 'pair' | 'settle' }
 
-/** Steps that may be taken side by side. A write comes alone, because all others follow from the note. */
+/**
+ * Returns the next steps, which may run in parallel. A write of the pair record is always the only step, because all
+ * other steps follow from that record.
+ */
 export function stepsOf(sight: Sight): Step[] {
   if (sight.isInDoubt) return []
-  // The copy is all that is left of the disks. Its terms stay, so the standby takes an armed VM when the lease ends.
+  // If the disks are lost, the copy is all that is left. The pair's state is left unchanged, so the standby takes over
+  // an armed VM when the lease ends.
   if (sight.lacksDisks && sight.link === undefined) return []
   const next = nextNote(sight)
   if (next !== undefined) return [{ kind: 'write', note: next }]
@@ -61,7 +79,8 @@ export function stepsOf(sight: Sight): Step[] {
 
 const STEPS: readonly (readonly [Exclude<Step['kind'], 'write'>, (note: PairNote, s: Sight) => boolean])[] = [
   ['propose', (note, s) => s.isPlaced && !isAgreed(note, s) && (note.state !== 'armed' || s.isFenced)],
-  // After a recovery the log of the lease may live on elsewhere, and commit a take.
+  // After a log recovery, the generation that granted the lease may live on elsewhere and commit a takeover. So the
+  // standby must waive the lease.
   ['ask-waiver', ({ lease }, s) => lease !== undefined && lease.generation !== s.generation],
   ['lift-fence', ({ lease }, s) => lease === undefined && s.link?.isFenced === true],
   ['unpair', (note, s) => isFree(note) && isLinked(s) && !isLinkWanted(note, s)],
@@ -73,7 +92,10 @@ const STEPS: readonly (readonly [Exclude<Step['kind'], 'write'>, (note: PairNote
 export const isFree = (note: PairNote | undefined): boolean =>
   note === undefined || (note.lease === undefined && note.state === 'behind')
 
-/** The VM is armed, or may be about to be, and the note does not know: this host's folder was restored from a backup. */
+/**
+ * Returns whether the VM is armed, or may be about to be, without the host's pair record showing it. That happens when
+ * this host's data folder was restored from a backup.
+ */
 export function isForgotten({
   agreed,
   incarnation,
@@ -85,8 +107,9 @@ export function isForgotten({
 }
 
 /**
- * The note is from a backup and the log was recovered, so both may lack a lease. Its standby can take the VM in the older generation
- * of the log until it has presented its grants to this one, and any host may be that standby.
+ * Returns whether the pair record comes from a backup and the site's log was recovered too, so that both may lack a
+ * lease. The standby of that lease can take the VM in the log's older generation until it has presented its grants to
+ * the new generation. Any host may be that standby.
  */
 export function isInDoubt(
   { incarnation, link, note }: Pick<Sight, 'incarnation' | 'link' | 'note'>,
@@ -100,12 +123,12 @@ export function isInDoubt(
 export const IN_DOUBT =
   "its host and its site's log were both restored, and a host that has not reported since may have taken it over"
 
-/** Undefined while the note is up to date. */
+/** Returns the pair record to write next, or undefined if the current record is up to date. */
 function nextNote(sight: Sight): PairNote | undefined {
   const { agreed, epoch, generation, incarnation, note, standby, vm } = sight
   const n = Math.max(note?.n ?? 0, agreed?.n ?? 0) + 1
   if (agreed?.standby !== undefined && isForgotten(sight)) {
-    // Terms that arm follow directly on agreed ones, and may still be on their way.
+    // A proposal that arms the VM may still be in flight. Its number would directly follow the committed number.
     const armed = agreed.state === 'armed' ? agreed.n : agreed.n + 1
     const lease = { epoch, n: armed, generation: agreed.generation, standby: agreed.standby }
     const terms = { state: 'behind', standby: agreed.standby, reserves: agreed.reserves } as const
@@ -113,20 +136,21 @@ function nextNote(sight: Sight): PairNote | undefined {
   }
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
-  // A restored note counts as such until it has met the log, whose epoch the restored grant may lack.
+  // A restored record keeps its old incarnation until the log confirms the grant, because the restored grant may lack
+  // the log's epoch.
   const known = sight.isPlaced ? incarnation : (note?.incarnation ?? incarnation)
   const terms = { vm, epoch, incarnation: known, ...termsOf(sight) }
   const isOvertaken = note !== undefined && (agreed?.n ?? -1) >= note.n && !isAgreed(note, sight)
   if (!isOvertaken && isDeepStrictEqual({ ...terms, n: note?.n }, held)) return undefined
   const isArming = terms.state === 'armed' && lease === undefined && standby !== undefined
   if (isArming) return { ...terms, n, lease: { epoch, n, generation, standby } }
-  // A lease covers the terms of its own number only.
+  // A lease covers only the pair state with its own number, so a state with a new number cannot stay armed.
   return { ...terms, n, ...(lease && { lease }), ...(terms.state === 'armed' && { state: 'synced' }) }
 }
 
 function termsOf(sight: Sight): Pick<PairNote, 'copy' | 'reserves' | 'standby' | 'state'> {
   const { note, reserves } = sight
-  // A guest keeps its standby while it is linked to it, or leased from it.
+  // A guest keeps its standby while it is linked to that standby, or holds a lease from it.
   const { copy, standby } = note !== undefined && (isLinked(sight) || !isFree(note)) ? note : sight
   return { state: stateOf(sight), ...(standby && { standby }), ...(copy && { copy }), reserves }
 }
@@ -140,13 +164,17 @@ function stateOf(sight: Sight): PairNote['state'] {
   return note.lease === undefined && !link.isFenced && isAgreed(note, sight) ? 'armed' : 'synced'
 }
 
-/** A log that lacks the lease's terms proves nothing: they may still be on their way. Later terms, or a later epoch, make them void. */
+/**
+ * Returns whether a lease can be dropped because no takeover can follow from it. That the log lacks the arming entry
+ * proves nothing, since the entry may be in flight. A later pair state or a later epoch voids that entry.
+ */
 function isReleased(note: PairNote, lease: NonNullable<PairNote['lease']>, sight: Sight): boolean {
   const { agreed, epoch, generation, isPlaced, isWaived, link } = sight
   const isRestored = note.incarnation !== sight.incarnation
   const isOfThisLog = lease.generation === generation && isPlaced
   const isOutdated = isOfThisLog && compareEpochs(epoch, lease.epoch) > 0
-  // The guest of that lease must end first. A restored note may be older than the guest that runs.
+  // A lease of an older epoch is dropped only once its guest has ended. The exception is a restored record, which may
+  // be older than the running guest.
   if (isOutdated && (link === undefined || isRestored)) return true
   if (note.state === 'armed') return false
   if (isWaived) return true

@@ -18,7 +18,10 @@ import { Notes } from './notes.ts'
 import { PairedVm, placedBy } from './paired-vm.ts'
 import type { HostPorts } from './ports.ts'
 
-/** After a step that has changed nothing. Far below a lease: a guest may be waiting for it. */
+/**
+ * The retry delay after a step that has changed nothing. It is far shorter than a lease, because a guest may be waiting
+ * for the step.
+ */
 const AGAIN_MS = 200
 
 export class PairHost {
@@ -40,7 +43,7 @@ export class PairHost {
     ports.links.onChange(() => this.update())
   }
 
-  /** Before the guests are found: their leases run. */
+  /** Starts to renew leases. Call it before the guests are adopted, because their leases are already running out. */
   start(): void {
     this.#runner.nowAndEvery(LEASE_RENEW_MS, () => {
       this.#leases.renew()
@@ -48,7 +51,7 @@ export class PairHost {
     })
   }
 
-  /** Before the peer stops. `done` once no guest has a lease, or after DISARM_STOP_MS. */
+  /** Disarms this host's VMs before the peer stops. Calls `done` once no guest has a lease, or after DISARM_STOP_MS. */
   disarm(done: () => void): void {
     this.#isStopping = true
     const isHeld = (): boolean =>
@@ -61,7 +64,7 @@ export class PairHost {
     this.#runner.stop()
   }
 
-  /** A standby has connected, and may have missed renewals. */
+  /** Renews all leases at once. Call it when a standby has connected, because that standby may have missed renewals. */
   renew(): void {
     if (!this.#runner.isStopped) this.#leases.renew()
   }
@@ -74,7 +77,10 @@ export class PairHost {
     return this.#marks.get(vm)
   }
 
-  /** Why no guest may start: it would write without its copy. */
+  /**
+   * Returns why the VM's guest may not start yet, or undefined if it may. A newly started guest would write without its
+   * copy.
+   */
   whyNoStart(grant: Grant): string | undefined {
     const { incarnation, self, site } = this.#ports
     const [note, record] = [this.#notes.of(grant.vm), placedBy(site.state, grant, self)]
@@ -97,7 +103,10 @@ export class PairHost {
     return this.#isInDoubt(vm) || (note?.lease !== undefined && note.state !== 'armed')
   }
 
-  /** An operator is sure that the standby has not taken the VM, and will not. Done at once unless it waits. */
+  /**
+   * Drops a waiting VM's lease, because an operator is sure that the standby has not taken the VM and will not.
+   * Succeeds at once if the VM is not waiting.
+   */
   force(vm: VmId, done: Done<void>): void {
     const note = this.#isInDoubt(vm) ? this.#freshNote(vm) : this.#notes.of(vm)
     if (note === undefined || !this.isWaiting(vm)) return done(ok(undefined))
@@ -111,8 +120,9 @@ export class PairHost {
   }
 
   /**
-   * For work that needs the guest without its copy. If it has none now, it gets none until the returned callback is called in place of
-   * `done`. Otherwise `done` gets BUSY, and the guest is unpaired for the caller's next attempt.
+   * Keeps a guest unpaired for an operation that requires that. If the guest is unpaired, it stays so until the
+   * returned callback is called in place of `done`. Otherwise `done` gets BUSY, and the guest is unpaired for the
+   * caller's next attempt.
    */
   whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined {
     const paired = this.#pairedOf(vm)
@@ -135,7 +145,10 @@ export class PairHost {
     return isInDoubt({ incarnation, link: links.of(vm), note: this.#notes.of(vm) }, site.state, self)
   }
 
-  /** In place of a restored note: later than all terms that are known, and without a copy. */
+  /**
+   * Returns the pair record that replaces a restored record. It has a higher number than all known pair states, and no
+   * copy.
+   */
   #freshNote(vm: VmId): PairNote | undefined {
     const { incarnation, site } = this.#ports
     const epoch = this.#ports.grants().find((grant) => grant.vm === vm)?.epoch
@@ -156,7 +169,8 @@ export class PairHost {
     for (const [vm, grant] of grants) {
       const record = site.state.vms[vm]
       const isPaired = this.#notes.of(vm) ?? (record && standbyOf(record)) ?? this.#ports.wishOf(grant)
-      // A restored folder and a restored log may both be older than the pair of a guest that still runs.
+      // A fenced guest is handled even without a known pair, because a restored folder and a restored log may both
+      // predate its pairing.
       const isFenced = links.of(vm)?.isFenced === true
       if ((isPaired !== undefined || isFenced) && !this.#notes.isWriting(vm)) this.#advance(grant)
     }
@@ -211,7 +225,10 @@ export class PairHost {
     }
   }
 
-  /** The driver may be slow. Terms that were set meanwhile would count on a link that is about to end. */
+  /**
+   * Unlinks a guest from its copy. The driver may be slow, so `isUnpairing` keeps a new pair state from relying on a
+   * link that is about to end.
+   */
   #unpair(vm: VmId, done: () => void): void {
     const paired = this.#pairedOf(vm)
     paired.isUnpairing = true
@@ -226,7 +243,7 @@ export class PairHost {
     const written: Done<void> = (outcome) => {
       done(outcome)
       if (!outcome.ok) return
-      // Also that of a guest which the driver cannot take charge of.
+      // The fence is lifted directly, which also covers a guest that the driver cannot adopt.
       if (had !== undefined && note.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
       if (had === undefined && note.lease !== undefined) this.#leases.renew()
       this.#ports.changed()

@@ -1,7 +1,8 @@
 /**
- * Renews the leases of this host's guests at their standbys, and moves their fences.
+ * Renews the leases of this host's guests at their standbys, and extends their fences.
  *
- * Invariant: a fence ends LEASE_MS after a confirmed renewal was *sent*. The standby counts from when it confirms, which is later.
+ * Invariant: a fence ends LEASE_MS after a confirmed renewal was *sent*. The standby counts from when it confirms,
+ * which is later.
  */
 import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -13,7 +14,7 @@ import type { HostPorts } from './ports.ts'
 
 type Lease = NonNullable<PairNote['lease']>
 
-/** What this process knows of one lease. */
+/** The in-memory state of one lease. */
 type Held = {
   readonly lease: Lease
   /** When the newest confirmed renewal was sent. */
@@ -22,7 +23,7 @@ type Held = {
   readonly sinceMs: number
   isFenced: boolean
   isWaived: boolean
-  /** The standby's peer is about to stop. */
+  /** Whether the standby has announced that its peer is about to stop. */
   isEnding: boolean
 }
 
@@ -51,13 +52,16 @@ export class Leases {
     return held
   }
 
-  /** For how long this process has waited for a confirmation; 0 without a lease. */
+  /** Returns how long this process has waited for a confirmed renewal, or 0 if the VM has no lease. */
   silentMs(vm: VmId): number {
     const held = this.of(vm)
     return held === undefined ? 0 : this.#ports.clock.nowMs() - Math.max(held.renewedMs, held.sinceMs)
   }
 
-  /** One request for each standby, whether or not the one before was answered. Without a guest the lease is left to end. */
+  /**
+   * Sends one renewal request to each standby, even if the previous request is unanswered. The lease of a VM without a
+   * guest is left to expire.
+   */
   renew(): void {
     const { links } = this.#ports
     const wanted = this.#notes.all().flatMap(({ vm }) => {
@@ -95,7 +99,8 @@ export class Leases {
         for (const { held } of some) held.isEnding = true
         this.#changed()
       }),
-      // An answer is worth something for as long as the lease that it gives.
+      // The timeout is the length of a lease, because a late answer is useful until the lease that it confirms has
+      // ended.
       { timeoutMs: LEASE_MS },
     )
   }

@@ -1,4 +1,7 @@
-/** Makes new copies on the standby: downloads a point, and has the driver make disks of it. A request waits for that for COPY_OPEN_MS. */
+/**
+ * Creates new synchronous copies on the standby: downloads a recovery point, and has the driver make disks from it. A
+ * request waits up to COPY_OPEN_MS for the result.
+ */
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
 import { COPY_OPEN_MS } from '../../../../protocols/limits.ts'
@@ -50,7 +53,7 @@ export class NewCopies {
     refuse(state)
   }
 
-  /** Those that the site's log no longer names, or that are in use. */
+  /** Releases the downloads of copies that the site's log does not name any more, or that have already caught up. */
   endAbandoned(): void {
     const { self, site } = this.#ports
     for (const [vm, { copy, state }] of this.#makings) {
@@ -73,7 +76,8 @@ export class NewCopies {
   *#create(making: Making, point: Point, from: PeerId): Routine {
     const { copies, site } = this.#ports
     yield* waitFor((done) => (making.download = this.#ports.fetch(point, from, done)))
-    // The earlier standby copy may have been taken meanwhile.
+    // The state is checked again, because this host may have taken the VM over from its earlier copy during the
+    // download.
     if (this.#makings.get(point.vm) !== making || site.state.vms[point.vm]?.host !== from) return
     making.state = 'creating'
     yield* waitFor((done) => copies.create(making.copy, point, done))

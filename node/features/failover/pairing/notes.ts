@@ -1,4 +1,7 @@
-/** Records of one kind, by VM. A record is in force once it is synced; one write at a time for each VM. */
+/**
+ * Stores a host's or a standby's local pair records ("notes"), one for each VM. A record takes effect once it is
+ * synced. Each VM allows one write at a time.
+ */
 import type { Codec } from '../../../../protocols/codec.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
 import { type Done, failed } from '../../../../protocols/outcome.ts'
@@ -36,7 +39,7 @@ export class Notes<Note extends { readonly vm: VmId }> {
     return this.#writing.has(vm)
   }
 
-  /** Undefined deletes the record. */
+  /** Writes and syncs a VM's record, or deletes the record if `note` is undefined. */
   write(vm: VmId, note: Note | undefined, done: Done<void>): void {
     if (this.#writing.has(vm)) return done(failed({ code: 'BUSY', vm, by: 'a change of its copy' }))
     const at = key(this.#space, vm)

@@ -1,4 +1,7 @@
-/** One VM of this host that has, or is to have, a synchronous copy: what host-rules.ts sees of it, and what operators see. */
+/**
+ * Tracks one VM of this host that has or should have a synchronous copy. It computes the input for host-rules.ts, and
+ * the state that operators see.
+ */
 import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
 import {
@@ -23,21 +26,24 @@ import type { Leases } from './leases.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { StandbyChoice } from './standby-choice.ts'
 
-/** A caller that finds the guest paired asks again within this time. */
+/** The time for which a guest is kept unpaired for a caller that got BUSY. The caller retries within this time. */
 const ASK_AGAIN_MS = 5_000
 
 export class PairedVm {
   readonly catchUp: CatchUp
-  /** As of the newest `look`. */
+  /** The result of the latest call of `look`. */
   sight: Sight | undefined
   isUnpairing = false
   readonly #ports: HostPorts
   readonly #choice: StandbyChoice
-  /** Work that needs the guest without its copy: how much of it is in progress, and until when more is expected. */
+  /**
+   * The operations that need the guest unpaired: their reason, how many are in progress, and until when a retry is
+   * expected.
+   */
   readonly #alone = { why: '', count: 0, untilMs: 0 }
   #calmSinceMs = Infinity
   #isAutomatic = false
-  /** How it falls short of its spec, and since when. */
+  /** The way in which the VM's protection falls short of its spec, and the time at which that began. */
   #fault = { kind: '', sinceMs: 0, since: '' }
   /** Why the copy fell behind, until it has caught up. */
   #whyBroken: string | undefined
@@ -52,7 +58,7 @@ export class PairedVm {
     Object.assign(this.#alone, { why, untilMs: this.#ports.clock.nowMs() + ASK_AGAIN_MS })
   }
 
-  /** @returns What ends it. */
+  /** Keeps the guest unpaired until the returned function is called. */
   keepAlone(why: string): () => void {
     Object.assign(this.#alone, { why, count: this.#alone.count + 1, untilMs: 0 })
     return () => void this.#alone.count--
@@ -100,7 +106,7 @@ export class PairedVm {
     return this.sight
   }
 
-  /** Undefined for a VM that is to have no copy. */
+  /** Returns the copy's state as operators see it, or undefined for a VM that should have no copy. */
   mark(): CopyMark | undefined {
     const { clock } = this.#ports
     const mark = this.#state()
@@ -108,7 +114,7 @@ export class PairedVm {
     const kind = mark === undefined || isWell ? '' : FAULTS[mark.state]
     if (kind !== this.#fault.kind)
       this.#fault = { kind, sinceMs: clock.nowMs(), since: new Date(clock.wallMs()).toISOString() }
-    // A guest that is not disarmed by then is frozen.
+    // A stuck disarming is reported once the rest of the lease has passed, because the guest is frozen then.
     const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
     const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
     return (

@@ -1,4 +1,7 @@
-/** What the two halves of a pair need of their peer: real in node/features/failover/setup.ts, and of a model in simulator/leases/. */
+/**
+ * Defines the ports that a pair's host and standby need from their peer. node/features/failover/setup.ts implements
+ * them, and simulator/leases/ has a model of them.
+ */
 import type { Clock, Dice } from '../../../../protocols/clock.ts'
 import type { Epoch } from '../../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -15,7 +18,7 @@ import type { Readiness } from './readiness.ts'
 
 type Shared = {
   readonly self: PeerId
-  /** Of the data folder: it changes with `peer replace`. */
+  /** The incarnation of the data folder, which changes with `peer replace`. */
   readonly incarnation: number
   readonly clock: Clock
   readonly store: NoteStore
@@ -30,14 +33,14 @@ type Shared = {
   /** Whether this host's guests and grants are known, and it may act on them. */
   isReady(): boolean
   nameOf(peer: PeerId): string
-  /** A guest may start, or the view of a VM has changed. */
+  /** Notifies the peer that a guest may start, or that a VM's displayed state has changed. */
   changed(): void
 }
 
-/** What a VM's spec, or the rule of its site, asks for. */
+/** The synchronous copy that a VM's spec, or its site's rule, asks for. */
 export type Wish = {
   readonly isAutomatic: boolean
-  /** Hosts of the site that the rule names. */
+  /** The hosts of the site that the protection rule names as standbys. */
   readonly preferred: readonly PeerId[]
 }
 
@@ -46,43 +49,55 @@ export type HostPorts = Shared & {
   readonly links: Links
   readonly rpc: Pick<Rpc, 'call'>
   grants(): Grant[]
-  /** Whether the VM's disks are missing here. Absent where they cannot be. */
+  /** Returns whether the VM's disks are missing on this host. The method is absent where disks cannot go missing. */
   lacksDisks?(vm: VmId): boolean
-  /** Undefined for a VM that is to have no synchronous copy. */
+  /** Returns the synchronous copy that a VM should have, or undefined if it should have no copy. */
   wishOf(grant: Grant): Wish | undefined
-  /** Why the guest is not to be paired, although it exists: it is held for a move, or about to end. */
+  /** Returns why an existing guest should not be paired: it is held for a move, or is about to end. */
   whyAlone(vm: VmId): string | undefined
-  /** Why a host of the site cannot serve now, after its name: "is lost", "is draining". */
+  /** Returns why a host of the site is unavailable, as a phrase that follows its name: "is lost", "is draining". */
   whyAway(host: PeerId): string | undefined
-  /** Whether it has left the mesh. Its site's log may still list it. */
+  /** Returns whether a host has left the mesh. The site's log may still list that host. */
   isRemoved?(host: PeerId): boolean
-  /** The best host for a copy besides `except`, or why there is none. */
+  /** Returns the best host for a copy that is not in `except`, or the reason why there is no such host. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
-  /** The rule of the VM that a takeover by this host would break, or what the host lacks to start it, after its name. */
+  /**
+   * Returns the placement rule that a takeover by `host` would break, or what `host` lacks to start the VM. The phrase
+   * follows the host's name.
+   */
   whyRuledOut?(vm: VmId, host: PeerId): string | undefined
-  /** Absent where every standby can start every VM. */
+  /**
+   * Returns the object that asks standbys whether they can start the VM. The method is absent where every standby can
+   * start every VM.
+   */
   readinessOf?(vm: VmId): Readiness
   /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): string | undefined
   /** Makes the point from which the standby makes its copy. */
   seed(vm: VmId, done: Done<Point>): void
-  /** No copy will be made from that point any more. */
+  /** Releases a seed point, from which no more copies will be made. */
   spendSeed?(point: Point): void
 }
 
 export type StandbyPorts = Shared & {
   readonly copies: Omit<Copies, 'keepVariables'>
-  /** As tpm-follower.ts does. */
+  /** Fetches the current TPM state for this standby's copies (tpm-follower.ts). */
   followTpms?(): void
   /** Downloads a point's images from the VM's host, and keeps them until `release`. */
   fetch(point: Point, from: PeerId, done: Done<void>): { release(): void }
-  /** Stores the point's user data for its VM, unless this host has fetched newer. `done` with its UEFI variables. */
+  /**
+   * Stores the point's user data for its VM, unless this host has fetched newer data. Calls `done` with the point's
+   * UEFI variables.
+   */
   unpack(point: Point, done: Done<Uint8Array | undefined>): void
   /** The highest epoch of the VM in this host's log, grant and promise. */
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
   /** Whether a folder with disks is not mounted. `copies` does not list the copies in that folder, although they still exist. */
   hasUnmountedDisks?(): boolean
-  /** The VM was deleted, or has left the site; or it is on this host, and has its disks. */
+  /**
+   * Returns whether the VM needs no copy here any more: it was deleted, has left the site, or is on this host with its
+   * own disks.
+   */
   isGone(vm: VmId): boolean
 }

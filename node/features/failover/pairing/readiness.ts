@@ -1,6 +1,6 @@
 /**
- * At a VM's host: whether its standby could start it. The standby is asked again and again (node/features/moves/start-here.ts), because its
- * ports, bridges and images change without an entry in any log.
+ * Tracks, on a VM's host, whether the standby could start the VM. The standby is polled
+ * (node/features/moves/start-here.ts), because its ports, bridges and images change without an entry in any log.
  */
 import { hash } from 'node:crypto'
 import type { Clock } from '../../../../protocols/clock.ts'
@@ -10,7 +10,10 @@ import type { Answer } from '../../../rpc/operations.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { UserDataFiles } from '../../../vm/user-data-files.ts'
 
-/** For so long a VM may stay armed after its standby has lost something that it needs. */
+/**
+ * The interval at which the standby is polled. A VM may stay armed for this long after its standby has lost something
+ * that it needs.
+ */
 const ASK_MS = 3_000
 
 type Machine = { readonly boot: string; readonly host: Pick<HostFacts, 'addresses'> }
@@ -20,14 +23,17 @@ type Ports = Machine & {
   readonly userData: Pick<UserDataFiles, 'get'>
 }
 
-/** Equal for two peers that share the ports of one machine. */
+/** Returns a fingerprint that is equal for two peers that share the network ports of one machine. */
 export const networkOf = ({ boot, host }: Machine): string =>
   hash('sha256', JSON.stringify([boot, host.addresses()]))
 
 export class Readiness {
   readonly #ports: Ports
   readonly #vm: VmId
-  /** Earlier standbys stay in it, so that the copy does not alternate between two hosts that cannot start the VM. */
+  /**
+   * The last answer of each host. Answers of earlier standbys are kept, so that the copy does not alternate between two
+   * hosts that cannot start the VM.
+   */
   readonly #answers = new Map<PeerId, Answer<'pair.prepare'>>()
   #dueMs = 0
 
@@ -41,7 +47,10 @@ export class Readiness {
     return this.#answers.get(host)
   }
 
-  /** Does nothing until the next question is due. A standby that is silent is noticed by its lease. */
+  /**
+   * Polls the standby if the next poll is due. A silent standby is not handled here, because the lease renewals detect
+   * it.
+   */
   ask(standby: PeerId): void {
     const { clock, rpc, userData } = this.#ports
     if (clock.nowMs() < this.#dueMs) return
@@ -55,7 +64,7 @@ export class Readiness {
         (told) => {
           this.#dueMs = clock.nowMs() + ASK_MS
           if (told.ok) this.#answers.set(standby, told.value)
-          // An older standby is judged by what it publishes.
+          // A standby of an older release cannot answer, so it is judged only by the abilities that it publishes.
           else if (told.failure.code === 'UNSUPPORTED') this.#answers.set(standby, {})
         },
       )

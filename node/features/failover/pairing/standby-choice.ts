@@ -1,4 +1,7 @@
-/** Which host has the copy of one VM. A standby stays until it has been away or failing for STANDBY_AWAY_MS, and another one can serve. */
+/**
+ * Chooses the standby of one VM. A standby is kept until it has been unavailable or failing for STANDBY_AWAY_MS, and
+ * another host can replace it.
+ */
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { STANDBY_AWAY_MS } from '../../../../protocols/limits.ts'
 import { noRoom } from '../../../state/capacity.ts'
@@ -9,12 +12,12 @@ import { isResting } from '../../../state/sleep.ts'
 import { cannotStart } from '../../../vm/copy-advice.ts'
 import type { Readiness } from './readiness.ts'
 
-/** Between two searches for a host. Each reads all VMs of the site. */
+/** The shortest time between two searches for a standby. Each search reads all VMs of the site. */
 const SEARCH_MS = 5_000
 
 export class StandbyChoice {
   host: PeerId | undefined
-  /** Why there is none. */
+  /** The reason why no standby was found. */
   why = ''
   readonly #ports: HostPorts
   #awaySinceMs: number | undefined
@@ -28,7 +31,7 @@ export class StandbyChoice {
     this.host = host
   }
 
-  /** @returns Whether the standby is a new one, or back. */
+  /** Reconsiders the choice of standby. Returns whether the standby has changed, or has become available again. */
   update(record: SiteVm, wish: Wish | undefined, failingSinceMs: number | undefined): boolean {
     const { clock } = this.#ports
     const [before, wasAway, nowMs] = [this.host, this.#awaySinceMs !== undefined, clock.nowMs()]
@@ -36,7 +39,8 @@ export class StandbyChoice {
     if (this.#ports.isRemoved?.(this.host ?? '') === true) this.host = undefined
     const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined
     this.#awaySinceMs = isAway ? (this.#awaySinceMs ?? nowMs) : undefined
-    // The host that a move has left has no copy yet, so nobody waits for one that is being drained.
+    // The source of a move is the default standby, but has no copy yet. So it is replaced at once if it is unavailable,
+    // as during a drain.
     const isLeft = before === undefined && isAway && pairOf(record) === undefined
     const isUseless =
       isLeft ||
@@ -57,7 +61,10 @@ export class StandbyChoice {
     return this.#room.hasRoom
   }
 
-  /** The rule that a takeover by the standby would break, or what it lacks. What it publishes changes without an entry. */
+  /**
+   * Returns the placement rule that a takeover by the standby would break, or what the standby lacks. The cached result
+   * also expires with time, because a host's published abilities change without a log entry.
+   */
   whyRuledOut({ id }: SiteVm): string | undefined {
     const { clock, site } = this.#ports
     const key = `${site.appliedIndex} ${this.host} ${Math.floor(clock.nowMs() / SEARCH_MS)}`
@@ -71,7 +78,7 @@ export class StandbyChoice {
     return this.#readiness === undefined || this.#readiness.of(this.host ?? '') !== undefined
   }
 
-  /** Why the standby has said that it could not start the VM now. */
+  /** Returns the reason that the standby has given for being unable to start the VM at present. */
   whyUnprepared(): string | undefined {
     const { fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
     if (lacks !== undefined) return cannotStart(lacks)
@@ -90,7 +97,8 @@ export class StandbyChoice {
       (wish.isAutomatic && !this.hasRoom(record)) || isLacking(host) || this.whyRuledOut(record) !== undefined
     if (!isLost && !isUseless && !isUnnamed && !isUnfit) return
     this.#searchMs = clock.nowMs() + SEARCH_MS
-    // A copy on a host that cannot start the VM is better than none, and the rule may ask for it.
+    // Hosts that cannot start the VM are excluded only when a working standby is being improved on. A copy on such a
+    // host is better than no copy, and the rule may name that host.
     const lacking = isLost || isUseless || isUnnamed ? [] : Object.keys(site.state.hosts).filter(isLacking)
     const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host, ...lacking])
     if ('why' in found) {

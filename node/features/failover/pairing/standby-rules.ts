@@ -1,10 +1,11 @@
 /**
- * What a standby may do for one VM. Pure: standby.ts acts on the answers.
+ * Decides what a standby may do for one VM. The code is pure, and standby.ts acts on the answers.
  *
- * The standby confirms the lease renewals of the VM's host, because it is the only peer that can take the VM over automatically.
- * A renewal therefore needs no Raft leader, and goes on during an election.
+ * The standby confirms the lease renewals of the VM's host, because it is the only peer that can take the VM over
+ * automatically. A renewal therefore needs no Raft leader, and goes on during an election.
  *
- * Invariant: it proposes a take only TAKE_MS after the last renewal that it confirmed, and after a bar on its disk refuses further ones.
+ * Invariant: the standby proposes a takeover only TAKE_MS after the last renewal that it confirmed, and after it has
+ * synced a *bar*, a record that makes it refuse further renewals.
  */
 import { compareEpochs, type Epoch } from '../../../../protocols/epoch.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
@@ -19,16 +20,16 @@ export type Arming = { readonly epoch: Epoch; readonly n: number }
 export type Sight = {
   readonly self: PeerId
   readonly site: Pick<SiteState, 'recovery'>
-  /** How far the site's log is applied. */
+  /** The index up to which this host has applied the site's log. */
   readonly index: number
   readonly record: SiteVm | undefined
-  /** Undefined also when it is from before the data folder was replaced. */
+  /** The standby's local record for the VM. A record from before the data folder was replaced counts as undefined. */
   readonly note: StandbyNote | undefined
   /** The id of this host's copy. */
   readonly copy: string | undefined
   /** Whether this host has a grant of the VM, which the log may have lost. */
   readonly hasGrant: boolean
-  /** Since the last renewal that this host has confirmed, or else since its peer started. */
+  /** The time since the last renewal that this host confirmed, or else since its peer started. */
   readonly silentMs: number
   /** For how long the site's group has had a leader. */
   readonly ledMs: number
@@ -39,7 +40,10 @@ const compare = (a: Arming, b: Arming): number => compareEpochs(a.epoch, b.epoch
 export const isBarred = (bar: Arming | undefined, arming: Arming): boolean =>
   bar !== undefined && compare(arming, bar) <= 0
 
-/** Without a note for that epoch this host may have taken the VM long ago. */
+/**
+ * Returns whether the standby may confirm a lease renewal. It needs a local record for that epoch, because otherwise it
+ * may have taken the VM long ago.
+ */
 export const mayRenew = (note: StandbyNote | undefined, arming: Arming): boolean =>
   note !== undefined && compareEpochs(note.epoch, arming.epoch) === 0 && !isBarred(note.bar, arming)
 
@@ -51,22 +55,29 @@ export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: S
 }
 
 /**
- * Whether this host can promise never to take the VM under these terms. A take that it has proposed is void once it has left that
- * generation of the log without a grant.
+ * Returns whether this host can promise never to take the VM under the lease `arming`. A takeover that it has proposed
+ * is void once it has left that generation of the log without a grant.
  *
  * @param highest The highest epoch of the VM in this host's log, grant and promise.
- * @param holds The epoch of the asker's grant. A restore may have raised it since the lease; a take is over once it has no grant here.
+ * @param holds The epoch of the asking host's grant, which a restore may have raised since the lease. It is the bound
+ * only if this host has no grant, because any takeover is then over.
  */
 export function mayWaive(sight: Sight, arming: Arming, highest: Epoch | undefined, holds: Epoch): boolean {
   if (isTaking(sight, arming) && !isOnlyForced(sight)) return false
   return highest === undefined || compareEpochs(highest, sight.hasGrant ? arming.epoch : holds) <= 0
 }
 
-/** Whether this host may have proposed a take in this generation, under these terms or later ones. */
+/**
+ * Returns whether this host may have proposed a takeover in the log's current generation, under the lease `arming` or a
+ * later pair state.
+ */
 export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
   note?.bar?.takes !== undefined && note.bar.generation === generationOf(site) && isBarred(note.bar, arming)
 
-/** The log has the terms of the bar, or later ones, and they arm nothing: only an operator's force can still take the VM. */
+/**
+ * Returns whether only a forced takeover can still succeed. That is so when the log has the barred pair state or a
+ * later state, and that state is not armed.
+ */
 function isOnlyForced({ note, record, site }: Sight): boolean {
   const [bar, pair] = [note?.bar, record && pairOf(record)]
   if (bar === undefined || pair === undefined || compare(pair, bar) < 0) return false
@@ -74,9 +85,10 @@ function isOnlyForced({ note, record, site }: Sight): boolean {
 }
 
 /**
- * Whether the copy may be deleted. A log that lacks the VM, or its terms, may have lost them in a recovery.
+ * Returns whether the copy may be deleted. It is not enough that the log lacks the VM or its pair, because a recovery
+ * may have lost those entries.
  *
- * @param isGone The VM was deleted, or has left the site; or it is on this host, and has its disks.
+ * @param isGone Whether the VM was deleted, has left the site, or is on this host with its own disks.
  */
 export function isNeedless(
   { hasGrant, index, ledMs, note, record, self, site }: Sight,

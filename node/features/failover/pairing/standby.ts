@@ -1,10 +1,11 @@
 /**
- * The half of a pair that runs on the standby: it keeps the copy, renews the lease of the VM's host, and takes the VM when that has ended.
- * standby-rules.ts decides.
+ * The half of a pair that runs on the standby: it keeps the copy, renews the lease of the VM's host, and takes the VM
+ * over when the lease has ended. standby-rules.ts decides.
  *
  *   bar further renewals, synced ─▶ close the copy ─▶ commit `pair-take` ─▶ the copy becomes the VM's disks (node/reconcile/actions.ts)
  *
- * Invariant: the copy is closed before the take is proposed, so the earlier guest completes no write after it, whatever its clock says.
+ * Invariant: the copy is closed before the take is proposed, so the earlier guest completes no write after it, whatever
+ * its clock says.
  */
 import { type DiskState, hasImages, imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
@@ -41,9 +42,12 @@ import { transition } from '../../../state/site-commands/transitions.ts'
 import { findTakenSpec } from './taken-spec.ts'
 import { COPY_LOST } from '../../../vm/disk-state.ts'
 
-/** Adds to the time of a failover. */
+/** The interval at which the standby checks its copies and their leases. It adds to the duration of a failover. */
 const LOOK_MS = 250
-/** For the images of a change that waits. A standby has fetched them before, unless the change is only seconds old. */
+/**
+ * The time that a takeover waits for the images of a pending disk change. A standby normally has them already, unless
+ * the change is only seconds old.
+ */
 const OBTAIN_MS = 5_000
 
 export class Standby {
@@ -53,7 +57,7 @@ export class Standby {
   readonly #new: NewCopies
   readonly #work = new SingleFlight()
   readonly #renewedMs = new Map<VmId, number>()
-  /** In force at once, before it is on disk. */
+  /** The leases whose renewal is refused (barred), by VM. An entry takes effect at once, before it is on disk. */
   readonly #bars = new Map<VmId, Arming>()
   readonly #startedMs: number
   #ledSinceMs = Infinity
@@ -72,7 +76,10 @@ export class Standby {
     this.#watch()
   }
 
-  /** Before the peer stops: without its vote the hosts may have no majority to disarm their VMs. */
+  /**
+   * Waits, before the peer stops, until the hosts have disarmed their VMs. Without this peer's vote they may have no
+   * majority to do so.
+   */
   disarm(done: () => void): void {
     this.#isStopping = true
     const isFree = (): boolean => !this.#notes.all().some(({ vm }) => this.#isArmed(vm))
@@ -83,7 +90,7 @@ export class Standby {
     this.#runner.stop()
   }
 
-  /** A peer that stops begins no lease. */
+  /** Confirms lease renewals. A stopping peer confirms only the leases of VMs that are already armed. */
   renew(leases: Params<'pair.renew'>['leases']): Answer<'pair.renew'> {
     const isStopping = this.#isStopping
     const renewed = leases
@@ -96,15 +103,19 @@ export class Standby {
     return { confirmed: renewed.map(({ vm }) => vm), isStopping }
   }
 
-  /** `done` with whether this host will never take the VM under these terms. */
+  /**
+   * Handles a host's request to waive a lease. Calls `done` with whether this standby promises never to take the VM
+   * under that lease.
+   */
   waive({ holds, vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
     const [sight, note] = [this.#look(vm), this.#notes.of(vm)]
     const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
     if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
       return done(ok(false))
-    // The bar of a forced take stays, because that may still be committed.
+    // The record of a forced takeover is left unchanged, because that takeover may still be committed.
     if (note === undefined || isTaking({ ...sight, note }, arming)) return done(ok(true))
-    // As in `#noteToOpen`: the epoch of a void take may be one that this log never gives.
+    // The bar of a void takeover is dropped, as in `#noteToOpen`. This log may never reach its epoch, so it would block
+    // every lease.
     const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
     if (isVoid) this.#bars.delete(vm)
     const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
@@ -141,7 +152,10 @@ export class Standby {
     }
   }
 
-  /** Fails unless the site's log has the terms of the order, and this host can act on it now. */
+  /**
+   * Returns the VM of a `pair.open` request. Throws unless the site's log has the same pair state as the request, and
+   * this host can act at once.
+   */
   #checkOrder({ copy, epoch, n, vm }: Params<'pair.open'>): SiteVm {
     const { self, site } = this.#ports
     const record = site.state.vms[vm]
@@ -153,23 +167,30 @@ export class Standby {
     return record
   }
 
-  /** The note that is synced before the copy opens. It also lifts the bar in memory, if that is of a void take. */
+  /**
+   * Returns the record that is synced before the copy opens. Also lifts the in-memory bar on renewals if it belongs to
+   * a void takeover.
+   */
   #noteToOpen(order: Params<'pair.open'>): StandbyNote {
     const { incarnation, site } = this.#ports
     const { epoch, n, vm } = order
-    // Later terms have made the take void that the bar was for.
+    // `takes` is dropped from the bar, because a later pair state has voided that takeover.
     const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
     const generation = generationOf(site.state)
     const note = { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const forced = this.#notes.of(vm)?.bar
     if (forced?.takes === undefined || !isBarred(forced, order)) return { ...note, bar }
     if (forced.generation === generation || this.#ports.hasGrant(vm)) return { ...note, bar: forced }
-    // A take in a log that has given way is void. Its epoch may be later than any of this log, and would bar each lease.
+    // A takeover in an abandoned generation of the log is void. Its epoch may be later than any epoch of this log, and
+    // would block every lease.
     this.#bars.delete(vm)
     return { ...note, bar: { epoch, n, generation } }
   }
 
-  /** An operator takes the VM from its host, whatever its pair says. `done` once the log has it. */
+  /**
+   * Takes the VM over on an operator's order, whatever the state of its pair. Calls `done` once the takeover is
+   * committed.
+   */
   takeByForce(vm: VmId, done: Done<void>): void {
     const [record, copy] = [this.#ports.site.state.vms[vm], this.#ports.copies.of(vm)]
     if (record === undefined || copy === undefined)
@@ -177,7 +198,10 @@ export class Standby {
     this.#runner.run(this.#take(record, copy, true), done)
   }
 
-  /** Whether the disks of this grant are to be made from a copy. A recovery may have lost its origin. */
+  /**
+   * Returns whether the disks of this grant must come from this host's copy. The grant's `origin` normally says so, but
+   * a log recovery may have lost it.
+   */
   hasTaken({ disks, origin, vm }: Grant): boolean {
     const [copy, bar] = [this.#ports.copies.of(vm), this.#notes.of(vm)?.bar]
     if (copy === undefined) return false
@@ -185,11 +209,15 @@ export class Standby {
     if (!hasImages(disks, imagesOf(copy.point.disks))) return false
     const generation = generationOf(this.#ports.site.state)
     if (bar?.takes === copy.id) return bar.generation !== generation
-    // A restored folder may have lost the bar too. Disks from the images would lack every write that the copy has received.
+    // A restored data folder may have lost the record of the takeover too. Disks made from the images would lack every
+    // write that the copy has received.
     return generation > 0 && this.#noteOf(vm) === undefined
   }
 
-  /** Turns the copy that was taken into the VM's disks. Without the bar of its take, the copy may be an older one from a backup. */
+  /**
+   * Turns the copy into the VM's disks after a takeover. The takeover's local record is required, because without it
+   * the copy may be an older copy from a backup.
+   */
   promote(grant: Grant, done: Done<void>): void {
     const { copies } = this.#ports
     const { name, vm } = grant
@@ -201,7 +229,7 @@ export class Standby {
     this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))
   }
 
-  /** A host without copies has no timer. */
+  /** Starts the periodic check of the copies. The timer stops itself on a host without copies. */
   #watch(): void {
     if (this.#isLooking) return
     this.#isLooking = true
@@ -226,10 +254,12 @@ export class Standby {
       if (isNeedless(sight, isGone)) this.#work.run(vm, (end) => copies.remove(vm, end))
       return sight.record !== undefined && !isGone && isTakeDue(sight) ? [sight.record] : []
     })
-    // Until the log has its take, a VM that others depend on counts as running on the lost host.
+    // Takeovers run in start order. Until its takeover is committed, a VM that other VMs depend on still counts as
+    // running on the lost host.
     if (due.length > 0) this.#work.run('takes', (end) => this.#runner.run(this.#takeDue(due), end))
     const orphans = this.#notes.all().filter(({ vm }) => copies.of(vm) === undefined)
-    // A copy that was taken cannot become the VM's disks without the bar in its note.
+    // Records are kept while a disk folder is unmounted. A copy in that folder could not become the VM's disks without
+    // the record of its takeover.
     if (orphans.length > 0 && !this.#ports.hasUnmountedDisks?.())
       for (const { vm } of orphans) this.#forget(vm)
   }
@@ -239,7 +269,8 @@ export class Standby {
       const sight = this.#look(id)
       const copy = this.#ports.copies.of(id)
       if (sight.record === undefined || copy === undefined || !isTakeDue(sight)) continue
-      // A member of its group has come here since it was armed, so the log would refuse the take.
+      // A VM that must stay apart from this VM may have come here since it was armed. The log would then refuse the
+      // takeover.
       if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) continue
       yield* attempt(this.#take(sight.record, copy, false))
     }
@@ -252,7 +283,8 @@ export class Standby {
     const generation = generationOf(site.state)
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const before = this.#notes.of(vm)?.bar
-    // A force that fails must not turn into a take by lease: the VM's host may have gone on without the copy.
+    // A waiver is carried over, so that a failed forced takeover cannot turn into an automatic takeover. The VM's host
+    // may have continued without the copy.
     const isWaived =
       isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
     const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }
@@ -281,7 +313,7 @@ export class Standby {
     else events.record('vm-failed-over', terms)
   }
 
-  /** @returns Whether the images have arrived within OBTAIN_MS. */
+  /** Downloads images, and returns whether they have arrived within OBTAIN_MS. */
   *#obtain({ point }: Copy, from: string, images: DiskState): Routine<boolean> {
     let fetched: Outcome<void> | undefined
     const download = this.#ports.fetch({ ...point, disks: [...images] }, from, (end) => (fetched = end))
@@ -303,7 +335,7 @@ export class Standby {
     })
   }
 
-  /** A copy from before the data folder was replaced. Once it takes no write, the VM's host makes a new one. */
+  /** Closes a copy from before the data folder was replaced. Once its writes fail, the VM's host makes a new copy. */
   #close(vm: VmId): void {
     const { copies } = this.#ports
     if (copies.of(vm) !== undefined) this.#work.run(vm, (end) => copies.close(vm, end))

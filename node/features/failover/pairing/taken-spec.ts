@@ -1,8 +1,9 @@
 /**
- * The spec with which a VM goes on from its synchronous copy. The point from which the copy was made says which volume and image each of
- * its disks is. The VM's spec may be ahead of that, by changes that wait for a start or that the copy has missed.
+ * Computes the spec with which a VM restarts from its synchronous copy. The point from which the copy was made says
+ * which volume and image each of its disks is. The VM's spec may be ahead of that, by changes that wait for a start or
+ * that the copy has missed.
  *
- * Invariant: no volume gets a blank disk in place of its data, or the data of another.
+ * Invariant: no volume gets a blank disk in place of its data, or the data of another volume.
  */
 import type { DiskState } from '../../../../protocols/disk-state.ts'
 import type { Routine } from '../../../base/routine.ts'
@@ -17,7 +18,10 @@ import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 
 export type Take = { readonly record: SiteVm; readonly copy: Copy; readonly force: boolean }
 
-/** Returns undefined if the VM keeps its spec. A change whose images only the lost host has would keep it from starting. */
+/**
+ * Returns the spec to use after a takeover, or undefined if the VM keeps its spec. A pending disk change is dropped if
+ * only the lost host has its images, because the VM could not start.
+ */
 export function* findTakenSpec(
   site: SiteState,
   take: Take,
@@ -42,12 +46,16 @@ function hasMissedChange(site: SiteState, { copy, force, record }: Take): boolea
       return copied.volume !== disk.volume || (copied.image !== disk.image && !isReplaced)
     }
     if (disk.volume === undefined) return !isInSync && disk.media !== 'cdrom'
-    // Without a lease the VM's host may have made and filled the disk, whatever the log says of the copy.
+    // In a forced takeover there was no lease, so the VM's host may have created and filled the disk, whatever the log
+    // says about the copy.
     return force && recordNamed(site, disk.volume) === undefined
   })
 }
 
-/** The other hardware stays: a copy outlasts restarts, so its point may be much older than its data. */
+/**
+ * Returns the VM's present spec with the disks that the copy has. The other hardware is not rolled back: a copy
+ * outlasts restarts, so its point may be much older than its data.
+ */
 function withDisksOfCopy({ copy, record }: Take): string {
   const { removedDisks: removed = [], ...present } = specOf(record)
   const copied = specOf(copy.point)
@@ -59,7 +67,8 @@ function withDisksOfCopy({ copy, record }: Take): string {
     if (kept && kept.volume === disk.volume && kept.image === disk.image) disks.push(kept)
     else if (gone && disk.volume !== undefined && (gone.volume ?? disk.volume) === disk.volume)
       removedDisks.push(gone)
-    // Another kernel may have written to it since the point (node/vm/mountable.ts).
+    // With `isolation: vm` the disk loses `mountable`, because the guest's kernel may have written to it since the
+    // point (node/vm/mountable.ts).
     else disks.push({ ...disk, ...(mountable && present.isolation !== 'vm' && { mountable }) })
   }
   if (disks.length === 0) return writeSpec({ ...present, disks: copied.disks })

@@ -14,7 +14,10 @@ import type { SiteState } from '../../../state/site.ts'
 import { ask } from '../../../toolkit/ask.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 
-/** Each request has the VM's host read 0.5 MiB from its cache. */
+/**
+ * The interval at which the standby polls the TPM state. Each request makes the VM's host read 0.5 MiB from its page
+ * cache.
+ */
 const ASK_MS = 1_000
 
 type Ports = {
@@ -24,15 +27,18 @@ type Ports = {
   readonly site: { readonly state: SiteState }
 }
 
-/** @returns What the standby calls whenever it looks at its copies. */
+/** Returns the function that the standby calls at each check of its copies, to fetch changed TPM states. */
 export function tpmFollower({ clock, copies, rpc, site }: Ports): () => void {
   const runner = new Runner(clock)
   const work = new SingleFlight()
-  /** Of the state that each copy has, by the copy's id. */
+  /** The SHA-256 of the firmware state that each copy has, by the copy's id. */
   const digests = new Map<string, string>()
   let dueMs = 0
 
-  /** A copy that is behind keeps the state that goes with its disks. */
+  /**
+   * Returns the host to poll for a copy's TPM state. A copy that is behind is not updated, so that its TPM state
+   * matches its disks.
+   */
   const hostOf = (vm: VmId, copy: string): PeerId | undefined => {
     const record = site.state.vms[vm]
     const pair = record && specOf(record).tpm === true ? pairOf(record) : undefined

@@ -1,5 +1,6 @@
 /**
- * At the mesh's leader: does for a spare that has joined what an operator would type (node/state/spares.ts).
+ * Replaces a dead host with a spare that has joined (node/state/spares.ts). The mesh's leader runs the commands that an
+ * operator would otherwise type:
  *
  *   recover the site's log, if the host had its majority ─▶ label the spare ─▶ fail each VM over, by force ─▶ fleets make the others anew
  *
@@ -27,11 +28,17 @@ import type { Context } from '../context.ts'
 type Joined = Spare & { readonly peer: PeerId; readonly site: string }
 type Vm = Answer<'spare.survey'>['vms'][number]
 
-/** The first attempts follow each other quickly, because a shop waits. */
+/** The bounds of the retry delay. The first retries are quick, because the site's VMs are down meanwhile. */
 const RETRY_MS = { first: 500, max: 30_000 }
-/** After this long the points are no longer those that the operator has agreed to start from. */
+/**
+ * The time after which a replacement is given up. By then the recovery points are not the points that the operator
+ * agreed to start from.
+ */
 const GIVE_UP_MS = 24 * 3_600_000
-/** A log without a leader and a link that is down pass. All else needs an operator. */
+/**
+ * The failure codes that are temporary, such as a missing leader or a link that is down. Any other failure needs an
+ * operator.
+ */
 const PASSING: ReadonlySet<Failure['code']> = new Set([
   'NO_LEADER',
   'NO_QUORUM',
@@ -45,7 +52,10 @@ const PASSING: ReadonlySet<Failure['code']> = new Set([
   'FAILOVER_DUE',
   'BUSY',
 ])
-/** A new host has to report its abilities before a VM fits, and a download may be cut. */
+/**
+ * The number of attempts for failures that are not known to be temporary. A new host must report its abilities before a
+ * VM fits, and a download may be interrupted.
+ */
 const ATTEMPTS_OF_OTHERS = 5
 
 export const SPARES: Loop<Context> = {
@@ -73,7 +83,8 @@ export const SPARES: Loop<Context> = {
       )
       yield* poll(Infinity, () => jobs.get(job)?.state !== 'running')
     } else if (isWaiting(context, spare)) {
-      // A peer that has just started takes all others for alive.
+      // The supposedly dead host is asked directly, because a peer that has just started assumes that all other peers
+      // are alive.
       if (!(yield* attempt(ask(context, host, 'peer.votes', { name: host }))).ok)
         return { restMs: RETRY_MS.max }
       ports.events.record('spare-refused', { host: subject })
@@ -112,7 +123,10 @@ function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: str
   return { vms: vms.map(({ name }) => name).join(', ') }
 }
 
-/** The VMs that are still on the dead host. Fails until the spare has a log with a leader. */
+/**
+ * Returns the VMs that are still on the dead host. If the spare's site has no leader, this starts the recovery of its
+ * log and fails.
+ */
 function* findStranded(context: Context, { host, peer, site }: Joined): Routine<Vm[]> {
   const { isLed, vms } = yield* ask(context, peer, 'spare.survey', { site, host }, { timeoutMs: CHECK_MS })
   if (isLed) return vms
@@ -121,7 +135,8 @@ function* findStranded(context: Context, { host, peer, site }: Joined): Routine<
   const { peers } = context.agreement.mesh.state
   const isOfSite = (other: PeerId): boolean => peers[other]?.site === peers[peer]?.site
   const [newest] = holders
-  // A silent host may lead the site. One that answers has more than a copy: the entries that it has not applied yet.
+  // A host of the site is preferred to a log copy, because it also has unapplied entries. No log is recovered while a
+  // host of the site is silent, since that host may be the leader.
   const best = holders.find((each) => isOfSite(each.peer) && each.generation === newest?.generation) ?? newest
   if (best !== undefined && !silent.some(isOfSite))
     yield* ask(context, best.peer, 'spare.recover', { site }, { timeoutMs: CHECK_MS })
@@ -142,7 +157,8 @@ function* bringBack(context: Context, job: Job, spare: Joined, { fleet, id }: Vm
   }
   if (!isStranded) return
   const atSpare = yield* attempt(askHere(context, 'vm.failover.plan', { name: id, to: spare.peer }))
-  // A synchronous copy starts only where it is, and the spare may be smaller than another host.
+  // If the VM cannot fail over to the spare, any host is accepted. A synchronous copy starts only on its standby, and
+  // the spare may be too small.
   const plan = atSpare.ok ? atSpare.value : yield* askHere(context, 'vm.failover.plan', { name: id })
   if (plan.mode === 'fork')
     refuse({ code: 'NO_LEADER', group: siteGroupOf({ siteName: spare.site }), afterMs: 0 })

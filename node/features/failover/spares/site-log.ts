@@ -1,4 +1,7 @@
-/** What a peer with the log of a site, or with a copy of it, does for a spare: it tells what the dead host had, and recovers that log. */
+/**
+ * Handles the requests about a spare on a peer that has the site's log or a copy of it. The peer reports what the dead
+ * host had, and recovers that log.
+ */
 import { refuse } from '../../../../protocols/outcome.ts'
 import { votersOf } from '../../../../protocols/raft/configuration.ts'
 import { peerOf } from '../../../../protocols/raft/member.ts'
@@ -27,7 +30,7 @@ export const SPARE_SITE_LOG = {
       vms: vms.map((vm) => {
         const { backups = [], replicas = [] } = specOf(vm).protect ?? {}
         const fleet = fleetOfVm(state, vm.id)?.name
-        // The rule of the site may ask for either.
+        // Any protection rule of the site counts, because it may ask for replicas or for a standby.
         const hasCopies = replicas.length > 0 || standbyOf(vm) !== undefined || state.protect !== undefined
         return {
           id: vm.id,

@@ -1,4 +1,7 @@
-/** `token create --replaces`: finds out what a spare would get of a dead host, and makes the token that admits it in that host's place. */
+/**
+ * Implements `token create --replaces`, which finds out what a spare could recover of a dead host, and makes the token
+ * that admits the spare in that host's place.
+ */
 import { UNATTENDED } from '../../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../../protocols/outcome.ts'
 import { parallel, type Routine } from '../../../base/routine.ts'
@@ -76,7 +79,7 @@ function* findFate(context: Context, host: FoundPeer, vm: Held['vms'][number]): 
   const { fleet, hasBackups, hasCopies, id, name } = vm
   const point = (yield* findPoints(context, id, false)).points.at(-1)
   if (point === undefined) {
-    // A holder of its replicas may only be away.
+    // A fleet's VM is recreated only if it has no protection, because a peer with its replicas may just be unreachable.
     const isGone = fleet !== undefined && !hasCopies && !hasBackups
     return { name, how: isGone ? 'anew' : 'none', at: null, lostMs: null, hasBackups }
   }

@@ -1,6 +1,7 @@
 /**
- * Fills the placeholders in the texts for cloud-init. A scalar that has one is written again in double quotes, so a value cannot become
- * YAML. All other bytes stay: `0644` and `yes` mean to the guest what they meant, and the result does not depend on the library's version.
+ * Fills the placeholders in cloud-init texts. A YAML scalar with a placeholder is rewritten in double quotes, so a
+ * value cannot inject YAML. All other bytes are unchanged, so `0644` and `yes` keep their meaning for the guest, and
+ * the result does not depend on the YAML library's version.
  */
 import { parseDocument, visit } from 'yaml'
 import { NEEDS_QUOTES, valueAt } from '../../../base/config/yaml.ts'
@@ -12,7 +13,10 @@ import { isEnvFile, filledLines } from '../../../vm/env-file.ts'
 
 type Filler = { readonly fill: (text: string) => string; readonly refuse: (why: string) => string }
 
-/** What a value must look like behind a tag, which is how a template asks for another type than text. */
+/**
+ * The pattern that a value must match after each YAML tag. A template uses such a tag to get a number or boolean
+ * instead of text.
+ */
 const TAGGED: Readonly<Record<string, RegExp>> = {
   'tag:yaml.org,2002:int': /^(0|-?[1-9]\d*)$/,
   'tag:yaml.org,2002:bool': /^(true|false|yes|no|on|off)$/i,
@@ -87,7 +91,10 @@ function scriptsIn(config: unknown): [key: string, text: unknown][] {
   ]
 }
 
-/** cloud-init quotes the words of a list, so only the script of `sh -c` is parsed. */
+/**
+ * Returns the part of a cloud-init command that a shell parses. cloud-init quotes the words of a list, so in a list
+ * only a script such as the argument of `sh -c` counts.
+ */
 export function scriptOfCommand(command: unknown): unknown {
   if (!Array.isArray(command)) return command
   const words = command.map(String)

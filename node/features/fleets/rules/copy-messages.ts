@@ -1,4 +1,4 @@
-/** What the command and the peer report when the images of a new revision do not reach other peers. */
+/** Defines the messages that the command and the peer show when the images of a new revision do not reach other peers. */
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { Revision } from './revision.ts'
 

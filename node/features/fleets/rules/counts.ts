@@ -1,15 +1,18 @@
-/** How many VMs of a fleet a site runs. Pure. */
+/** Computes how many VMs of a fleet a site should run. The code is pure. */
 import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
 import type { Terms } from './revision.ts'
 
-/** Load is the mean of this time, so that a boot or one request starts no VM. */
+/** The period over which CPU load is averaged, so that a boot or a single request does not trigger a scale-up. */
 export const LOAD_MS = 60_000
-/** A VM stops only after so many means in a row have not needed it. */
+/** A site scales down only after this many consecutive load averages that one VM fewer could have handled. */
 export const LOADS_KEPT = 5
-/** A load this far over the aim starts none. */
+/** A site scales up only if the load exceeds its target by more than this factor. */
 const TOLERANCE = 1.1
 
-/** @param loads Since the count last changed, the newest last: the busy shares of the VMs, added up. */
+/**
+ * Returns the number of VMs that a site should run.
+ * @param loads The load averages since the count last changed, newest last. Each is the sum of the VMs' busy shares.
+ */
 export function countOf(
   { cpu, hours, max, min }: Terms['count'],
   present: number,
@@ -21,6 +24,6 @@ export function countOf(
   const last = loads.at(-1) ?? 0
   const isIdle = loads.length >= LOADS_KEPT && loads.every((load) => load < cpu * (present - 1))
   const wanted = last > cpu * present * TOLERANCE ? Math.ceil(last / cpu) : present - Number(isIdle)
-  // Without a VM there would be no load that starts one.
+  // At least one VM runs, because without a VM there would be no load to trigger a scale-up.
   return Math.min(max, Math.max(min, 1, wanted))
 }

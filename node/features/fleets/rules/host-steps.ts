@@ -1,15 +1,17 @@
 /**
- * What a site's leader does next for the fleet of hosts, and what it reports. Pure: node/features/fleets/site-hosts.ts asks the hosts.
+ * Decides what a site's leader does next for the fleet of hosts, and what it reports. The code is pure, and
+ * node/features/fleets/site-hosts.ts asks the hosts.
  *
- * Invariants: one host switches at a time, and only after the mesh could hear that the site has begun. After a failure all hosts of the
- * site go back. None installs a revision for good before all have passed and it is stable.
+ * Invariants: one host switches at a time, and only after the site has reported to the mesh that it has begun. After a
+ * failure all hosts of the site roll back. No host installs a revision permanently until all hosts have passed and the
+ * revision is stable.
  */
 import type { SiteFleetState } from '../../../../protocols/fleets.ts'
 import type { HostProgress } from '../../../rpc/operations/fleet-sites.ts'
 import type { MeshFleet } from '../../../state/mesh-fleets.ts'
 import type { Head } from '../../../state/site-fleets.ts'
 
-/** Without `progress` it has not answered for `silentMs`. */
+/** A host as the site's leader sees it. If `progress` is undefined, the host has not answered for `silentMs`. */
 export type SeenHost = {
   readonly name: string
   readonly progress: HostProgress | undefined
@@ -19,9 +21,12 @@ export type SeenHost = {
 
 type Facts = {
   readonly head: Head
-  /** From `wantedRevision`. */
+  /** The number of the revision that the hosts should run, or 0 for a rollback (`wantedRevision`). */
   readonly wanted: number
-  /** Why no host may restart its peer now. Empty outside the site's hours, which need no explanation; undefined if one may. */
+  /**
+   * The reason why no host may restart its peer at present, or undefined if a host may. It is empty outside the site's
+   * update window, which needs no explanation.
+   */
   readonly whyNotNow: string | undefined
   readonly deadlineMs: number
 }
@@ -30,14 +35,17 @@ export type HostStep = {
   readonly state: SiteFleetState
   readonly why?: string
   readonly order?: { readonly kind: 'begin' | 'keep' | 'wake'; readonly hosts: readonly SeenHost[] }
-  /** To be recorded in the site's log. */
+  /** The reason for a failed upgrade, which the leader records in the site's log. */
   readonly failure?: string
 }
 
-/** A host in its trial is silent for two reboots and two deadlines at most. */
+/** The time allowed for two reboots. During its trial a host may be silent for this long plus two deadlines. */
 const REBOOTS_MS = 30 * 60_000
 
-/** 0: each host goes back to the last stable revision that it had. */
+/**
+ * Returns the number of the revision that a site's hosts should run. 0 means that each host rolls back to its last
+ * stable revision.
+ */
 export function wantedRevision({ revisions }: MeshFleet, { failed, target }: Head): number {
   const listed = revisions.find(({ file }) => file.image === target?.file)
   const isOff = listed?.end === 'withdrawn' || target?.isPruned || failed?.revision === target?.revision
@@ -49,7 +57,7 @@ export function hostStepOf(facts: Facts, hosts: readonly SeenHost[]): HostStep {
   const { failed, isHeld, target } = facts.head
   if (isHeld) return { state: 'held' }
   if (facts.wanted !== 0) return step
-  // The hosts go back whatever the site reports.
+  // The order to roll back is passed on, whatever state the site reports.
   const order = step.order?.kind === 'begin' && { order: step.order }
   if (failed !== undefined && failed.revision === target?.revision)
     return { state: 'failed', why: failed.why, ...order }
@@ -81,7 +89,8 @@ function progressOf({ deadlineMs, head, wanted, whyNotNow }: Facts, hosts: reado
   if (having('fetching').length > 0) return { state: 'fetching' }
 
   const [next] = having('ready')
-  // A rollback waits for no other host. One that fails or sleeps after the update is no concern of the fleet.
+  // A rollback does not wait for silent hosts. A host that fails or sleeps after the update has finished does not
+  // concern the fleet either.
   if (silent.length > 0 && (next === undefined ? reported !== 'current' : wanted !== 0)) {
     if (asleep.length < silent.length)
       return about(
@@ -101,7 +110,7 @@ function progressOf({ deadlineMs, head, wanted, whyNotNow }: Facts, hosts: reado
   const due = passed.filter(({ progress }) => whyNotNow === undefined || !progress?.holdsLevel)
   const order = head.target?.isProven && due.length > 0 && { order: { kind: 'keep', hosts: due } as const }
   const noted = (hosts: readonly SeenHost[]): SeenHost[] => hosts.filter(({ progress }) => progress?.why)
-  // Such a host has failed to install the revision for good, and tries again.
+  // A host that has passed but reports a reason has failed to install the revision permanently, and tries again.
   if (order && noted(due).length > 0) return { ...about('blocked', noted(due)), ...order }
   return { ...about('current', noted(having('kept', 'passed'))), ...order }
 }

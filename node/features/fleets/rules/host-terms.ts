@@ -1,4 +1,7 @@
-/** What a revision of a fleet of hosts means for one site. The host's new release checks the configuration, because it may know more keys. */
+/**
+ * Renders a revision of a fleet of hosts for one site. The configuration is validated by the host's new release, which
+ * may know more keys.
+ */
 import { z } from 'zod'
 import type { Failure } from '../../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
@@ -13,9 +16,9 @@ import { hostFleetKeys, msOf, outcomeOf } from './template.ts'
 type Content = Parameters<typeof termsOf>[0]
 
 export type HostTerms = Pick<Terms, 'bakeMs' | 'deadlineMs' | 'digest' | 'images' | 'timeZone' | 'window'> & {
-  /** By Debian's name of the architecture, or under `any`. Empty: hosts keep their release. */
+  /** The release images, by Debian's architecture name or under `any`. If there are none, the hosts keep their release. */
   readonly releases: Readonly<Record<string, FleetImage>>
-  /** As in `Setup`. */
+  /** The text of the fleet's configuration file, or an empty string if there is no such file. */
   readonly config: string
   readonly os?: string
 }
@@ -75,6 +78,6 @@ export function hostTermsOf(
   })
 }
 
-/** For a fleet of either kind. */
+/** Renders a revision for one site, whether the fleet consists of VMs or of hosts. */
 export const anyTermsOf = (revision: Content, site: string): Outcome<HostTerms | Terms> =>
   isOfHosts(revision) ? hostTermsOf(revision, site) : termsOf(revision, site)

@@ -1,4 +1,7 @@
-/** What a revision may not do to the disks that an earlier one has given a site: all that would lose the data of a disk without `replace`. */
+/**
+ * Checks that a revision does not harm the disks that an earlier revision has given a site. Any change is refused that
+ * would lose the data of a disk without `replace`.
+ */
 import type { Mistake } from '../../../base/config/yaml.ts'
 import type { Terms } from './revision.ts'
 import { diskIn, slotted } from '../../../vm/disk-slots.ts'
@@ -24,7 +27,7 @@ export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
     const refuse = (key: string, why: string): Mistake => ({ path: ['vm', 'disks', slot, key], why })
     if ((disk.media ?? 'disk') !== (old.media ?? 'disk'))
       return refuse('media', 'cannot be changed: a new disk goes to the end of the list')
-    // Its kernel.
+    // A container's CD-ROM holds only its kernel, so it may change freely.
     if (isContainer(after.spec) && disk.media === 'cdrom') continue
     if (disk.volume !== old.volume)
       return refuse('volume', 'cannot be changed: a new volume goes to the end of the list')

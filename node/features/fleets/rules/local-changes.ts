@@ -1,10 +1,13 @@
 /**
- * What a site has changed on a VM of a fleet, and how that meets a new revision: a three-way merge of specs. Pure.
+ * Finds a site's local changes to a fleet's VM, and combines them with a new revision in a three-way merge of specs.
+ * The code is pure.
  *
- * No command records a change. It is whatever differs from the VM's *base*, the spec that the files alone would give it. An update
- * *notes* each, so that it outlasts a revision that happens to have the same value.
+ * No command records a change. A local change is whatever differs from the VM's *base*, the spec that the fleet's files
+ * alone would give the VM. An update records each change in `noted`, so that the change outlasts a revision that
+ * happens to have the same value.
  *
- * Invariants: a local change ends only by a lock or a reset. No disk is removed or shrinks, and only a system disk gets another image.
+ * Invariants: a local change ends only by a lock or a reset. No disk is removed or shrinks, and only a system disk gets
+ * another image.
  */
 import { isDeepStrictEqual as isSame } from 'node:util'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
@@ -18,7 +21,10 @@ import { whyNotChanged } from '../../../vm/hardware.ts'
 import { looksDerived } from '../../../vm/mac.ts'
 import { isUnder, flat, nested } from '../../../vm/spec-paths.ts'
 
-/** `null`: the key is absent. `was`: what the files had when the change was made. */
+/**
+ * A spec key with its value at the site and in the fleet's files. `was` is the files' value when the change was made. A
+ * value of `null` means that the key is absent.
+ */
 export type LocalChange = {
   readonly key: string
   readonly site: unknown
@@ -32,7 +38,10 @@ export const baseOf = ({ has }: Pick<Member, 'has'>): VmSpec => specOf({ spec: h
 export const isConflict = ({ files, site, was }: LocalChange): boolean =>
   !isSame(files, was) && !isSame(files, site)
 
-/** A lock or a reset cannot take back a disk, and other VMs may depend on a name. */
+/**
+ * Returns whether a local change survives even a lock or a reset. Disk changes cannot be undone, and other VMs may
+ * depend on a name.
+ */
 export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], key)
 
 export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
@@ -49,7 +58,10 @@ export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
   })
 }
 
-/** By card. A VM that came back under a new id has the addresses of its old id in its spec. They stay, and are no change of the site. */
+/**
+ * Returns, by NIC, the MAC addresses that a VM has kept from its old id after coming back under a new id. They are
+ * preserved, and do not count as a local change.
+ */
 function inheritedMacs(member: Known, { nics }: VmSpec): (string | undefined)[] {
   const ofFiles = baseOf(member).nics
   return nics.map(({ mac = '' }, at) =>
@@ -58,7 +70,7 @@ function inheritedMacs(member: Known, { nics }: VmSpec): (string | undefined)[] 
 }
 
 export type Merged = {
-  /** Without its user data. */
+  /** The merged spec, without its user data. */
   readonly spec: VmSpec
   readonly base: VmSpec
   readonly noted: string
@@ -66,9 +78,10 @@ export type Merged = {
 }
 
 /**
- * @param next Its disks with an image have their `source`.
+ * Merges a VM's local changes into the spec of a new revision.
+ * @param next The revision's spec. Each of its disks with an image must have its `source`.
  * @param replace The slots that get the image of `next`.
- * @param drops Keys for which `next` wins.
+ * @param drops The keys for which `next` overrides a local change.
  */
 export function merged(
   member: Known,
@@ -97,7 +110,7 @@ export function merged(
     nics.map((nic, at) => (inherited[at] ? { mac: inherited[at], ...nic } : nic)),
   )
   const base = baseOf(member)
-  // There is no way back to the host's kernel (node/vm/mountable.ts).
+  // A container that has run with `isolation: vm` can never return to the host's kernel (node/vm/mountable.ts).
   if (own.isolation === 'vm') values.set('isolation', 'vm')
   const disks = mergedDisks(base, own, next, replace).map(({ mountable, ...disk }) =>
     mountable && values.get('isolation') !== 'vm' ? { ...disk, mountable } : disk,
@@ -127,8 +140,8 @@ export function merged(
 }
 
 /**
- * The spec from before an update, for the way back. A key that the site has since set to the revision's value no longer differs from the
- * base, but it keeps that value like any other change.
+ * Returns the spec from before an update, for a rollback. A key that the site has since set to the revision's value
+ * does not differ from the base, but it keeps that value like any other local change.
  */
 export function specBefore(member: Known, own: VmSpec, before: NonNullable<Member['before']>): VmSpec {
   const present = localChanges(member, own).map(({ key }) => key)
@@ -136,7 +149,7 @@ export function specBefore(member: Known, own: VmSpec, before: NonNullable<Membe
   return withValuesOf(own, matched, specOf(before))
 }
 
-/** `spec` with the values that `source` has for the keys of these changes. */
+/** Returns `spec` with the values that `source` has for the keys of these changes. */
 export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], spec: VmSpec): VmSpec {
   if (changes.length === 0) return spec
   const [values, given] = [flat(spec), flat(source)]
@@ -148,7 +161,7 @@ export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], sp
 export const isSystem = ({ systems }: Known, spec: VmSpec, slot: number): boolean =>
   systemsIn(spec, [slot]).some((each) => systems.includes(each))
 
-/** For `systems` of a member. */
+/** Returns the "slot image" entries that identify a spec's system disks, as `Member.systems` stores them. */
 export const systemsIn = (spec: Pick<VmSpec, 'disks'>, replace: readonly number[]): string[] =>
   slotted(spec).flatMap(({ image = '', slot }) =>
     replace.includes(slot) ? `${slot} ${image}`.slice(0, 64) : [],
@@ -178,6 +191,7 @@ export function mergedDisks(
       ...(wanted.bus !== was.bus && { bus: wanted.bus }),
     }
   })
-  // One that the base has was removed at the site.
+  // Only new disks of the revision are added. A disk that the base has and the VM lacks was removed at the site, and
+  // stays removed.
   return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]
 }
