@@ -1,4 +1,7 @@
-/** What the jobs on recovery points share: the capture and the download of a point, and the wait for a VM's start. */
+/**
+ * Provides the steps that the jobs on recovery points share: capturing a point, downloading it, and waiting for a VM to
+ * start.
+ */
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
@@ -24,18 +27,27 @@ import { imagesIn } from './host/holdings.ts'
 import type { ResolvedPoint } from './host/resolver.ts'
 import type { Context } from './context.ts'
 
-/** Between two questions whether the site's log has a leader again. */
+/** The pause between two checks of whether the site's log has a leader again. */
 const UNDECIDED_MS = 60_000
-/** Without progress of the work that has the disks. A start, a shutdown or the hand-over of a move takes less. */
+/**
+ * The longest wait for busy disks while the work that holds them makes no progress. A start, a shutdown or the cutover
+ * of a move takes less.
+ */
 const BUSY_MS = 30 * 60_000
 const AGAIN_MS = 250
 const WORK_LOOK_MS = 1_000
-/** While its host reports no work on it. Each step of a start has a shorter deadline, which counts from its last progress. */
+/**
+ * The timeout for a VM's start while its host reports no work on the VM. Each step of a start has a shorter deadline,
+ * which counts from its last progress.
+ */
 const START_MS = 40 * SETTLE_MS
 
 type Named = { readonly id: VmId; readonly name: string }
 
-/** A guest that ignores its power button holds a capture up for minutes. */
+/**
+ * Returns the phase that a capture's job shows. Waiting gets its own phase, because a guest that ignores its power
+ * button delays a capture for minutes.
+ */
 export const capturePhase = (state: string | undefined): string =>
   state === 'starting' || state === 'stopping' ? `waiting while the VM is ${state}` : 'capturing'
 
@@ -70,14 +82,17 @@ export function* captureSoon(
   }
 }
 
-/** A container is frozen unless the operator says otherwise: it needs no agent for that, and its unsynced files would be missing. */
+/**
+ * Decides whether the guest is frozen for a capture. A container is frozen unless the operator says otherwise, because
+ * that needs no agent, and its unsynced files would be missing without it.
+ */
 function withFreeze(order: Order, spec: VmSpec): Order {
   const { moment = isContainer(spec) ? { freeze: true } : undefined } = order
   if (moment === undefined) return order
   return { ...order, moment: spec.freeze === false ? { ...moment, freeze: false } : moment }
 }
 
-/** Brings all of a point to this peer, where it stays until the job ends. */
+/** Downloads all images of a point to this peer, where they stay until the job ends. */
 export function* fetchPoint(context: Context, job: Job, found: Found): Routine<Point> {
   const point = yield* resolvePoint(context, job, found)
   yield* pullPoint(context, job, point, otherHolders(context, found))
@@ -85,10 +100,10 @@ export function* fetchPoint(context: Context, job: Job, found: Found): Routine<P
 }
 
 /**
- * Returns a point with the images of its disks. Its holders are asked one after the other, because each would hash them. If they
- * lack the room for that, this peer does it.
+ * Returns a point with the full images of its disks. Its holders are asked one after the other, because each would have
+ * to hash the disks. If they lack the space for that, this peer resolves the point.
  *
- * @param evenDamaged If no holder has the point whole, the first one that can gives images with damaged blocks.
+ * @param evenDamaged Whether to accept images with damaged blocks if no holder has the point intact.
  */
 export function* resolvePoint(context: Context, job: Job, found: Found, evenDamaged = false): Routine<Point> {
   if (!found.holders.some(({ hasChains }) => hasChains)) return yield* readPoint(context, found)
@@ -115,7 +130,7 @@ export function* resolvePoint(context: Context, job: Job, found: Found, evenDama
   return isDamaged && !evenDamaged ? refuse(damagedPoint(point)) : point
 }
 
-/** A holder without room cannot resolve a point, but it can still send its chains. */
+/** Downloads a point's chains of deltas and resolves them on this peer, because the holder has no space to resolve them. */
 function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId): Routine<ResolvedPoint> {
   const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
   const images = imagesToFetch(stored, undefined)
@@ -182,7 +197,10 @@ export function usePoint(context: Context, job: Job, point: Point): void {
 const mayBeCommitted = (failure: Failure): boolean =>
   failure.code === 'OUTCOME_UNKNOWN' || ('pending' in failure && failure.pending)
 
-/** Runs a step of a job for which something outside the job waits. `listener` gets its outcome, also after a bug. */
+/**
+ * Runs a step of a job for which something outside the job waits. `listener` gets the step's outcome, even if a bug
+ * ends the step.
+ */
 export function* reportingTo<T>(listener: Done<T>, step: Routine<T>): Routine<T> {
   let result: T
   try {
@@ -201,7 +219,10 @@ export function whyUnsupported(point: Point, kind: 'backup' | 'point' = 'point')
   return key === undefined ? undefined : { code: 'UNSUPPORTED', what: `${key} in the spec of the ${kind}` }
 }
 
-/** Returns the first result of `look`, which returns undefined while the VM is starting, and throws if the start has failed. */
+/**
+ * Polls `look` until it returns a result. `look` returns `undefined` while the VM is starting, and throws if the start
+ * has failed.
+ */
 export function* untilStarted<T>(
   context: Context,
   { id, name }: Named,
@@ -218,7 +239,10 @@ export function* untilStarted<T>(
   return started ?? refuse({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
 }
 
-/** A `look` for a VM that starts on this host, under the grant with that origin. */
+/**
+ * Returns a job's result once a VM has started on this host under the grant with the given origin. It serves as `look`
+ * for `untilStarted`.
+ */
 export function startedHere(context: Context, { id, name }: Named, origin: string): JobResult | undefined {
   const { config, vms } = context
   if (vms.grantOf(id)?.origin?.id !== origin) return undefined
@@ -227,21 +251,27 @@ export function startedHere(context: Context, { id, name }: Named, origin: strin
   return vms.isAsGranted(id) ? { id, on: uniqueNameOf(context, config.identity.peer) } : undefined
 }
 
-/** A start that fails undoes nothing, and an operator must not think that the VM is as it was. */
+/**
+ * Builds the failure of a start after a restore. The text says that the restore stands, so that an operator does not
+ * think that the VM is unchanged.
+ */
 export const notStarted = (vm: string, why: string): Failure => ({
   code: 'HYPERVISOR',
   vm,
   why: `${why}; the change stands, and its next start is from the recovery point`,
 })
 
-/** NOT_FOUND would say that nothing has changed, and the VM's volumes outlast it. */
+/**
+ * Builds the failure for a VM that was deleted after its restore. NOT_FOUND would suggest that nothing has changed, but
+ * the VM's restored volumes outlive it.
+ */
 export const deletedSince = (vm: string): Failure => ({
   code: 'HYPERVISOR',
   vm,
   why: 'it was deleted after it had gone back to the recovery point, so its volumes may have gone back too: `godwit volume list`',
 })
 
-/** For the result of a job. */
+/** Returns the fields that describe a point in the result of a job. */
 export const describePoint = ({ atMs, id, snapshot }: Point): JobResult => ({
   point: id,
   ...(snapshot && { snapshot }),

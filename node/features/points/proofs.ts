@@ -1,6 +1,8 @@
 /**
- * Ids of images are no secret: downloads and the mesh's log name them. A limited site could name another site's image in a point of its
- * own, which this host would then let it fetch. So it has to show that it has the manifest, of which the id is only a hash.
+ * Makes a limited site prove that it has the images of a point that it offers. Image ids are no secret, because
+ * downloads and the mesh's log name them. A limited site could name another site's image in a point of its own, and
+ * this host would then let it fetch that image. So the site must show that it has the manifest, of which the id is only
+ * a hash.
  */
 import { hash } from 'node:crypto'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
@@ -19,7 +21,10 @@ export const PROOFS = {
   },
 } satisfies Handlers
 
-/** After the download of a point, and before it is recorded. */
+/**
+ * Fails unless the sender of a point is trusted, belongs to this site, or proves that it has the point's images. Call
+ * it after the download and before the point is recorded.
+ */
 export function* demandProof(context: Context, host: PeerId, point: Point): Routine {
   const [{ state }, { site }] = [context.agreement.mesh, context.config.identity]
   if (isTrusted(state, host) || state.peers[host]?.site === site) return

@@ -1,4 +1,4 @@
-/** The replicas that this peer holds. Other peers may only add to them. */
+/** Receives, lists and deletes the replicas that this peer holds. Other peers may only add replicas. */
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -52,7 +52,7 @@ const viewsOf = (context: Context): ReplicaView[] =>
     .map((vm) => replicasOf(context, vm))
     .flatMap((points) => (points.length > 0 ? [viewOf(context, points)] : []))
 
-/** @param points Of one VM, at least one. */
+/** @param points The replicas of one VM. The list must not be empty. */
 function viewOf({ agreement: { mesh } }: Context, points: readonly Point[]): ReplicaView {
   const oldest = points[0] as Point
   const { atMs, name, vm } = points.at(-1) as Point

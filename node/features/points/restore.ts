@@ -1,5 +1,5 @@
 /**
- * `vm restore`: a VM goes back to a recovery point, on its host.
+ * Handles `vm restore`, which returns a VM to a recovery point. Runs on the VM's host.
  *
  *   download the point ─▶ commit `vm-restore` ─▶ the host ends the guest, sets its disks aside, and makes new ones (node/reconcile/plan.ts)
  *                                             ─▶ the disks that were set aside become a snapshot (node/features/points/host/kept-points.ts)
@@ -34,7 +34,10 @@ import { findPoint } from './catalog.ts'
 import { deletedSince, describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
+/**
+ * The timeout for the part of a restore after the commit. Each step of a start has a shorter deadline, but the time to
+ * store the earlier disks depends on how much they have changed.
+ */
 const FINISH_MS = 24 * 3_600_000
 
 export const RESTORE = {
@@ -61,13 +64,17 @@ function* restore(context: Context, job: Job, point: Point): Routine<JobResult> 
   return result ?? refuse({ code: 'TIMEOUT', what: `the restore of ${name}`, afterMs: FINISH_MS })
 }
 
-/** Reads the VM again, because it may have moved or changed during the download. */
+/**
+ * Returns the VM if it can still be restored. It is read again, because it may have moved or changed during the
+ * download.
+ */
 function restorableVm(context: Context, point: Point): SiteVm {
   const { agreement, config, vms } = context
   const vm = agreement.site.state.vms[point.vm]
   if (vm?.host !== config.identity.peer)
     refuse({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' })
-  // A recovered log may still name this host, although it has given the VM to one that is silent since. One that was removed never reports.
+  // A recovered log may still name this host, although the VM has moved to a host that has not reported since the
+  // recovery. Removed hosts are ignored, because they never report.
   const isPassedOn = vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined
   if (isPassedOn && silentIn(agreement.site.state).some((host) => !isRemoved(agreement.mesh.state, host))) {
     const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
@@ -93,7 +100,10 @@ function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failu
   return { code: 'USAGE', why: `the host of ${vm.name} cannot load the memory of ${snapshot}: ${why}`, next }
 }
 
-/** Leaves out the point's memory, which fits only the VM that it was saved from. */
+/**
+ * Builds the origin of a VM that starts from a point. It leaves out the point's memory, which fits only the VM that it
+ * was saved from.
+ */
 export const originOf = (id: string, point: Point): Origin => ({
   id,
   lineage: lineageAfter(point),
@@ -105,7 +115,10 @@ type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
   | { kind: 'vm-failover'; host: PeerId }
 )
 
-/** Gives the VM the disks and hardware of the point. If its spec changes meanwhile, the entry is made again, so that both count. */
+/**
+ * Commits the entry that gives a VM the disks and hardware of a point. If the VM's spec changes meanwhile, the entry is
+ * rebuilt, so that neither change is lost.
+ */
 export function* proposePoint(context: Context, point: Point, step: PointStep): Routine {
   const { agreement } = context
   const { disks, name, revision } = point
@@ -121,7 +134,11 @@ export function* proposePoint(context: Context, point: Point, step: PointStep): 
   })
 }
 
-/** Undefined until the guest runs, if it is to, and the earlier state is a point. @param replaced The epoch before the restore. */
+/**
+ * Returns the result of a restore. Returns `undefined` until the VM is in its desired state and its earlier disks have
+ * become a point.
+ * @param replaced The VM's epoch before the restore.
+ */
 function resultOf(
   { agreement, points, vms }: Context,
   job: Job,

@@ -1,4 +1,4 @@
-/** What peers ask each other about the room that points take, and about where they belong. */
+/** Answers other peers' requests about the space that snapshots take, and about the host to which they should move. */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -7,9 +7,9 @@ import { freedBytes } from './host/freed-bytes.ts'
 import { type Holding, imagesIn } from './host/holdings.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Snapshots of one holder, on each side, that a snapshot is compared with. */
+/** The number of earlier and of later snapshots on the same holder with which a snapshot is compared. */
 const NEIGHBOURS = 8
-/** An operator waits for the list. */
+/** The timeout for a holder to count the bytes of its snapshots, while an operator waits for the list. */
 const COUNT_MS = 10_000
 
 export const POINT_ROOM = {
@@ -45,7 +45,10 @@ export const POINT_ROOM = {
   },
 } satisfies Handlers
 
-/** By the id of each snapshot, the sum over its holders. It lacks those that no holder has counted in time. */
+/**
+ * Returns the bytes that deleting each snapshot would free on all its holders, keyed by id. A snapshot is missing if no
+ * holder has counted it in time.
+ */
 export function* askFreed(
   context: Context,
   snapshots: readonly { readonly vm: string; readonly holders: readonly { readonly peer: string }[] }[],

@@ -1,10 +1,11 @@
 /**
- * Snapshots of several VMs at one moment, on any hosts. The peer at which the command is typed leads. It starts a snapshot at each host,
- * and lets all of them pass a stage (node/drivers/moment.ts) once all have reached it. So there is a time at which all guests are held, and
- * none has changed its disks between that and its capture.
+ * Takes snapshots of several VMs at one moment, on any hosts. The peer at which the command is typed coordinates. It
+ * starts a snapshot at each host, and lets the snapshots pass a stage (node/drivers/moment.ts) once all have reached
+ * it. So there is a time at which all guests are held, and no guest has changed its disks between that time and its
+ * capture.
  *
- * Invariant: no guest depends on the leading peer. A host that is not asked any more fails its snapshot, and its driver lets the guest go
- * on even if that host's peer dies. After a failure the leading peer has the snapshots deleted that were made.
+ * Invariant: no guest depends on the coordinator. A host that is not polled any more fails its snapshot, and its driver
+ * resumes the guest even if that host's peer dies. After a failure, the coordinator has the finished snapshots deleted.
  */
 import type { Clock, Timer } from '../../../protocols/clock.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -21,17 +22,17 @@ import { requireVm } from '../../toolkit/resolver.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Without a question for so long, the leading peer is dead or cut off. */
+/** The time without a request after which the coordinating peer counts as dead or cut off. */
 const SILENT_MS = 10_000
-/** Between questions: short while guests are frozen or held. */
+/** The intervals at which the hosts are polled. The short interval applies while guests are frozen or held. */
 const ASK_MS = { held: 10, free: 100 }
 const ABANDONED = failed({ code: 'CANCELLED', what: 'the snapshot of several VMs' })
 
 type Progress = Answer<'point.meet'>
 
-/** One VM's part, at its host. */
+/** One VM's part in a snapshot of several VMs, on that VM's host. */
 export class Member {
-  /** Numbers of stages. */
+  /** The number of stages that this VM has reached. `#passed` counts the stages that it was allowed to pass. */
   #reached = 0
   #passed = 0
   #go: Done<void> | undefined
@@ -48,7 +49,10 @@ export class Member {
     this.ask({ passed: 0, isAborted: false })
   }
 
-  /** A capture that begins again after a stage was passed would have another moment. */
+  /**
+   * Holds the capture at a stage until the coordinator lets it pass. A capture that restarts after it has passed a
+   * stage fails, because it would show a different moment.
+   */
   readonly meet = (stage: Stage, go: Done<void>): void => {
     const index = STAGES.indexOf(stage)
     if (this.#isAbandoned || index < this.#passed) return go(ABANDONED)
@@ -91,7 +95,7 @@ export class Member {
   }
 }
 
-/** The key is the id of the VM and that of its group. */
+/** The local members of group snapshots, keyed by VM id and group id. */
 const membersOf = memory(() => new Map<string, Member>())
 
 export function join(context: Context, vm: VmId, group: string): Member {

@@ -1,4 +1,4 @@
-/** `site protect`: the rule for the VMs of this site whose spec has none. */
+/** Handles `site protect`, which sets the protection rule for this site's VMs that have no rule in their spec. */
 import { PAIRS, STACKS } from '../../../protocols/features.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Routine } from '../../base/routine.ts'

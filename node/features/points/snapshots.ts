@@ -1,4 +1,7 @@
-/** `vm snapshot create` and `delete`. Both concern the holders alone, so they need no quorum. */
+/**
+ * Handles `vm snapshot create` and `vm snapshot delete`. Both involve only the peers that hold the snapshot, so they
+ * need no quorum.
+ */
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { SNAPSHOTS_MAX } from '../../../protocols/limits.ts'
@@ -17,7 +20,7 @@ import { captureSoon, describePoint, reportingTo } from './point-jobs.ts'
 import { join, SHARED_MOMENT } from './shared-moment.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** Names of snapshots that are being made, with the id of their VM. */
+/** The names of the snapshots that are being made, each prefixed with the id of its VM. */
 const reservedOf = memory(() => new Set<string>())
 
 export const SNAPSHOTS = {
@@ -70,7 +73,7 @@ export const SNAPSHOTS = {
   },
 } satisfies Handlers
 
-/** The name for a new snapshot. Refuses a name that is taken, and a VM that may have no further snapshot. */
+/** Returns the name for a new snapshot. Fails if the name is taken, or if the VM has reached its limit of snapshots. */
 function freeName(context: Context, vm: SiteVm, catalog: Catalog, wanted: string | undefined): string {
   const known = [...catalog.points, ...context.points.holdings.of(vm.id).map(({ point }) => point)]
   const taken = new Set(known.flatMap(({ snapshot }) => snapshot ?? []))
@@ -82,7 +85,7 @@ function freeName(context: Context, vm: SiteVm, catalog: Catalog, wanted: string
   refuse({ code: 'USAGE', why, next: `godwit vm snapshot list ${vm.name}` })
 }
 
-/** snap1, snap2, … */
+/** Returns the first free name of snap1, snap2, … */
 function firstFree(isFree: (name: string) => boolean): string {
   let number = 1
   while (!isFree(`snap${number}`)) number++

@@ -1,4 +1,4 @@
-/** What this feature sees of its peer. It may import only the features that it names here. */
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
 import type { Context as OfPeer, HandlersOf } from '../../toolkit/context.ts'
 
 export type Context = OfPeer

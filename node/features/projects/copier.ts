@@ -1,4 +1,4 @@
-/** At the site's leader: copies the mesh's projects into the site's log. */
+/** Copies the mesh's projects into the site's log. Runs at the site's leader. */
 import { isDeepStrictEqual } from 'node:util'
 import { FLEETS } from '../../../protocols/features.ts'
 import { projectsOf } from '../../state/projects.ts'
@@ -12,11 +12,12 @@ export const PROJECT_COPYING: Loop<Context> = {
   level: FLEETS,
   due: isOutdated,
   delayMs: 0,
-  // The mesh's log may be out of reach for weeks.
+  // The retry is slow, because the mesh's log may be unreachable for weeks.
   retryMs: 5_000,
   *run(context) {
     const { mesh, site } = context.agreement
-    // A new leader may know less of the mesh's log than the one before, and would bring an old quota back.
+    // A new leader catches up first. It may know less of the mesh's log than the previous leader, and would bring back
+    // an old quota.
     yield* catchUp(context, 'mesh')
     if (site.role === 'leader' && isOutdated(context))
       yield* proposeSite(context, { kind: 'projects-copy', projects: [...projectsOf(mesh.state)] })

@@ -1,4 +1,4 @@
-/** `project create`, `set`, `list`, `show` and `delete`. */
+/** Handles `project create`, `set`, `list`, `show` and `delete`. */
 import { isDeepStrictEqual } from 'node:util'
 import { FLEETS } from '../../../protocols/features.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -15,9 +15,12 @@ import { askEachSite } from '../../toolkit/ask-site.ts'
 import { proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** A site can be cut off as soon as the command has ended, so it waits this long for the site's log to have the quota. */
+/**
+ * The time that a command waits for each site's log to have the new quota, because a site may be cut off as soon as the
+ * command has ended.
+ */
 const COPY_MS = 8_000
-/** A refusal names this many sites at most. */
+/** The most sites that a refusal names. */
 const NAMED_MAX = 8
 
 export const PROJECT_HANDLERS = {

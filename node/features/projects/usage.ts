@@ -1,4 +1,4 @@
-/** `usage`: asks each host what its VMs have used (node/observation/history/usage.ts), and adds that up. */
+/** Handles `usage`: asks each host what its VMs have used (node/observation/history/usage.ts), and adds that up. */
 import { refuse } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'

@@ -1,4 +1,4 @@
-/** What this feature sees of its peer. It may import only the features that it names here. */
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfFleets } from '../fleets/context.ts'
 import type { Context as OfImages } from '../images/context.ts'

@@ -1,6 +1,6 @@
 /**
- * `--queue`: a command for a site that is cut off waits in the mesh's log, and that site's leader carries it out when it is back.
- * Start with orders.ts, then runner.ts.
+ * Implements `--queue`: a command for a site that is cut off waits in the mesh's log, and that site's leader carries it
+ * out when the site is back. Start with orders.ts, then runner.ts.
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { LAST_SEEN } from './last-seen.ts'

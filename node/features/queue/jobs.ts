@@ -1,4 +1,4 @@
-/** Queued commands as operators see them: jobs that every peer reads from the mesh's log. */
+/** Shows queued commands to operators as jobs, which every peer can read from the mesh's log. */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { QUEUED_TEXT_MAX } from '../../../protocols/limits.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -15,7 +15,10 @@ import type { Context } from './context.ts'
 export const showQueued = (context: Context): JobView[] =>
   (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))
 
-/** By an id, or the open ones of `SITE/VM`: many sites have a VM of one name. */
+/**
+ * Finds a queued command by its id, or the open commands for `SITE/VM`. The site is required, because many sites may
+ * have a VM of the same name.
+ */
 export const queuedNamed = (context: Context, name: string): JobView[] =>
   showQueued(context).filter(
     ({ endedAt, id, site, subject }) =>

@@ -1,6 +1,6 @@
 /**
- * What the mesh last saw of a VM whose site is cut off. That is read from the copies which other sites keep of that site's log: unlike
- * a digest they are on disk, so they outlast restarts, and they have every VM with its spec.
+ * Finds the last known state of a VM whose site is cut off. It reads the copies of that site's log that other sites
+ * keep. Unlike a digest, those copies are on disk, so they survive restarts, and they have every VM with its spec.
  */
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -22,19 +22,19 @@ import type { Context, Handlers } from './context.ts'
 type Seen = Answer<'queue.seen'>
 type Target = { readonly site: Site; readonly vm: string }
 
-/** Most of them need a dial first. */
+/** The number of peers that are asked for a log copy at once. Most of them must be dialled first. */
 const PEERS_AT_ONCE = 32
-/** A dial and a round trip over a slow link. */
+/** The timeout of a request, which allows for a dial and a round trip over a slow link. */
 const ANSWER_MS = 3_000
-/** No further peers are asked after this time: an operator waits. */
+/** The time after which no further peers are asked, because an operator waits. */
 const SEARCH_MS = 15_000
 
 export const LAST_SEEN = {
   *'queue.look'(context, { params }) {
     const target = yield* findTarget(context, params.name)
-    // Without a VM the command continues as without --queue, and says why it finds none.
+    // If no VM is found, the command continues as without --queue, and reports the missing VM itself.
     if (target === undefined || target.site.id === context.config.identity.site) return {}
-    // A command must not overtake those that wait, even if the site is back.
+    // A command must not overtake earlier queued commands for the VM, so it is queued too even if the site is back.
     const hasEarlier = queuedFor(context, target).length > 0
     if (!hasEarlier && (params.ifQueued || (yield* isReachable(context, target)))) return {}
     return { waiting: yield* describe(context, target, params.images) }
@@ -72,7 +72,7 @@ function* isReachable(context: Context, { site, vm }: Target): Routine<boolean> 
 const queuedFor = ({ agreement }: Context, { site, vm }: Target): Queued[] =>
   openIn(agreement.mesh.state).filter((each) => each.site === site.id && each.vm === vm)
 
-/** @param imageNames Given only for a VM that is to be created. */
+/** @param imageNames The images of a VM that is to be created, or `undefined` for any other command. */
 function* describe(
   context: Context,
   target: Target,
@@ -108,7 +108,10 @@ function* describe(
   return { ...known, seen: found.version, detail: found.detail }
 }
 
-/** A log copy that is behind does no harm: the site refuses a command for an earlier version. */
+/**
+ * Reads a VM from the newest copy of its site's log that is found. A stale copy does no harm, because the site refuses
+ * a command that is based on an earlier version of the VM.
+ */
 function* readNewestLogCopy(context: Context, { site, vm }: Target): Routine<Seen> {
   const { clock } = context.ports
   const peers = likelyHolders(context, site)
@@ -125,7 +128,10 @@ function* readNewestLogCopy(context: Context, { site, vm }: Target): Routine<See
   refuse({ code: 'NEVER_SEEN', site: site.name })
 }
 
-/** Peers in the order in which the site offers them its log copies (node/cluster/agreement/site-copy-placement.ts). */
+/**
+ * Returns the peers to ask: this peer first, then the others in the order in which the site offers them its log copies
+ * (node/cluster/agreement/site-copy-placement.ts).
+ */
 function likelyHolders({ agreement, config, observation }: Context, site: Site): PeerId[] {
   const group = siteGroupOf({ siteName: site.name })
   const others = Object.values(agreement.mesh.state.peers)

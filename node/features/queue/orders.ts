@@ -1,4 +1,7 @@
-/** The content of a queued command: checked and put into the mesh's log at one site, read and carried out at another. */
+/**
+ * Handles the content of a queued command. One site validates it and commits it to the mesh's log, and the target site
+ * reads it and carries it out.
+ */
 import type { z } from 'zod'
 import { parseJson } from '../../../protocols/ask/answers.ts'
 import { FLEETS } from '../../../protocols/features.ts'
@@ -50,7 +53,7 @@ export const QUEUE_ORDERS = {
     }
     const job = jobOf(context, { ...entry, isTaken: false })
     if (dryRun) return job
-    // The site would refuse it, days later.
+    // An unsigned command is refused at once, because the site would refuse it days later.
     if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
       refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
     const claims = (params.images ?? []).map((each) => ({
@@ -60,13 +63,16 @@ export const QUEUE_ORDERS = {
     yield* checkConverted(context, claims)
     yield* proposeMesh(context, { kind: 'queue-add', ...entry })
     ports.events.record('command-queued', { job: id, name: vm, command: job.phase })
-    // The operator's next command looks for the job in this peer's log copy.
+    // This peer catches up, because the operator's next command looks for the job in its copy of the log.
     yield* tryToCatchUp(context, 'mesh')
     return job
   },
 } satisfies Handlers
 
-/** Any peer of the mesh may have written it. @throws GodwitError unless this site accepts it. */
+/**
+ * Parses and verifies a queued command, which any peer of the mesh may have written.
+ * @throws GodwitError if this site does not accept the command.
+ */
 export function readOrder({ config }: Context, queued: Queued): Order {
   const order = checked(
     QUEUE_OPERATIONS['queue.add'].params,
@@ -79,7 +85,7 @@ export function readOrder({ config }: Context, queued: Queued): Order {
   return unsigned === undefined ? order : refuse(unsigned)
 }
 
-/** Runs at the site's leader, and ends once the site's log has the change. */
+/** Carries out a queued command at the site's leader, and returns once the site's log has the change. */
 export function* carryOut(context: Context, order: Order): Routine<unknown> {
   const { agreement, ports } = context
   const { method, params } = commandOf(order)
@@ -117,7 +123,10 @@ function* withUserData({ secrets }: Context, params: Creation, envelope: string)
   return checked(VMS['vm.create'].params, { ...params, spec: { ...spec, cloudInit } })
 }
 
-/** @throws GodwitError USAGE for what cannot be queued. */
+/**
+ * Returns the validated request that a queued command contains.
+ * @throws GodwitError USAGE for a request that cannot be queued.
+ */
 export function commandOf({ method, params, project, vm }: Order): Command {
   const whole = method === 'vm.create' ? params : { ...params, name: vm }
   const command = { method, params: checked(OPERATIONS[method].params, whole) } as Command

@@ -1,6 +1,7 @@
 /**
- * Works off queued commands (node/state/queue.ts). The leader of a site carries out those of its site, one at a time and in their order;
- * the mesh's leader ends those that have expired. Each step follows from the two logs, so a new leader goes on where the last one stopped.
+ * Processes queued commands (node/state/queue.ts). A site's leader carries out the commands for its site, one at a time
+ * and in order. The mesh's leader ends the commands that have expired. Each step follows from the two logs, so a new
+ * leader continues where the previous leader stopped.
  */
 import { RULES } from '../../../protocols/error-rules.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -19,12 +20,12 @@ import { dropQueued, faultOf, jobOf } from './jobs.ts'
 import { carryOut, readOrder, vmNamed } from './orders.ts'
 import type { Context } from './context.ts'
 
-/** Between two looks at the logs while commands wait. A look sends and writes nothing. */
+/** The interval at which the logs are checked while commands wait. A check sends and writes nothing. */
 const LOOK_MS = 500
-/** After a failure: the mesh's log may be out of reach again. */
+/** The pause after a failure, which may mean that the mesh's log is unreachable again. */
 const RETRY_MS = 5_000
 
-/** The step that this peer is at, and since when. */
+/** The step that this peer is working on, and the time at which it began. */
 const currentStep = memory(() => ({ step: '', sinceMs: 0 }))
 
 export const QUEUED_COMMANDS: Loop<Context> = {
@@ -64,25 +65,29 @@ function* advance(context: Context, queued: Queued): Routine<unknown> {
   if (!queued.isTaken) return yield* proposeMesh(context, { kind: 'queue-take', id })
   const verdict = verdictOn(agreement.site.state, id)
   if (verdict === undefined) return yield* decide(context, queued)
-  // The next command waits for the guest: a stop and a start are a restart.
+  // The next command waits until this command has taken effect on the guest, so that a stop followed by a start
+  // restarts the guest.
   const unmet = verdict.fault === undefined ? whyUnmet(context, queued) : undefined
   if (unmet !== undefined && hasTime(context, `effect ${id}`)) return undefined
   return yield* end(context, queued, unmet === undefined ? verdict.fault : faultOf(unmet))
 }
 
-/** Carries the command out, or records why it has failed. A bug fails it too, or it would hold up all later commands. */
+/**
+ * Carries out a command, or records why it has failed. A bug fails the command too, because it would otherwise block
+ * all later commands.
+ */
 function* decide(context: Context, queued: Queued): Routine<unknown> {
   const { agreement } = context
   const { id } = queued
   const hasVerdict = (): boolean => verdictOn(agreement.site.state, id) !== undefined
-  // A new leader may not have applied the entries of the last one yet.
+  // A new leader may not have applied the previous leader's entries yet.
   yield* catchUp(context, 'site')
   const order = yield* attemptIsolated(routineOf(readOrder, context, queued))
-  // A command that no signer has signed leaves nothing in the site's log.
+  // An invalid or unsigned command is ended in the mesh's log only, so that it leaves nothing in the site's log.
   if (!order.ok && !hasVerdict()) return yield* end(context, queued, faultOf(order.failure))
   const outcome = yield* attemptIsolated(carryOut(context, must(order)))
   if (hasVerdict() || agreement.site.role !== 'leader') return must(outcome)
-  // After a power cut the hosts of a site return one by one.
+  // A temporary failure is retried for a while, because after a power cut the hosts of a site return one by one.
   if (!outcome.ok && mayPass(outcome.failure) && hasTime(context, `verdict ${id}`)) refuse(outcome.failure)
   const fault = !outcome.ok && { fault: faultOf(outcome.failure) }
   return yield* proposeSite(context, { kind: 'queue-settle', id, ...fault })
@@ -103,13 +108,19 @@ function hasTime(context: Context, step: string): boolean {
   return nowMs - current.sinceMs < SETTLE_MS
 }
 
-/** A project that was created during the cut is copied into the site's log a moment after the return. */
+/**
+ * Returns whether a failure may be temporary. That includes a missing project: a project that was created during the
+ * outage reaches the site's log a moment after the site is back.
+ */
 const mayPass = (failure: Failure): boolean =>
   RULES[failure.code].retry ||
   failure.code === 'NO_HOST' ||
   (failure.code === 'NOT_FOUND' && failure.what === 'project')
 
-/** What the VM's host has yet to do. A new VM is not waited for: its image may take hours. */
+/**
+ * Returns why a command has not taken effect on the VM's host yet. A new VM is not waited for, because downloading its
+ * image may take hours.
+ */
 function whyUnmet(context: Context, { method, vm: name }: Queued): Failure | undefined {
   const vm = vmNamed(context, name)
   if (vm === undefined || method === 'vm.create' || method === 'vm.set') return undefined

@@ -1,10 +1,10 @@
 /**
- * How this host goes to sleep:
+ * Puts this host to sleep, in these stages:
  *
- *   its VMs move ─▶ other hosts take its sole copies ─▶ others take its duties ─▶ its card is armed ─▶ `stopping` ─▶ sleep.command
+ *   its VMs move ─▶ other hosts take its sole copies ─▶ others take its duties ─▶ its NIC is armed ─▶ `stopping` ─▶ sleep.command
  *
- * Other peers take over the host's duties once the logs say `leaving`, and it can get them again once they say `awake`. So a failed
- * departure needs no undoing but that entry. After a restart of the peer all stages run again.
+ * Other peers take over the host's duties once the logs say `leaving`, and it can get them again once they say `awake`.
+ * So that entry is all that is needed to undo a failed departure. After a restart of the peer all stages run again.
  *
  * Invariant: the command runs only in the process that has committed `stopping`, and only while the log still says so.
  */
@@ -39,11 +39,20 @@ import { type Fault, LOOK_MS } from './signals.ts'
 import { awakePeers, whyStaysAwake } from '../placement/site-needs.ts'
 import type { Context } from './context.ts'
 
-/** A new voter has two minutes to catch up. */
+/**
+ * The timeout for other peers to take over this host's duties. It covers the two minutes that a new voter gets to catch
+ * up.
+ */
 const DUTIES_MS = 150_000
-/** For the mesh's log and the copies of journals to get the news, before anybody misses the host. */
+/**
+ * The delay before the host powers off. It lets the news reach the mesh's log and the journal copies before any peer
+ * misses the host.
+ */
 const NOTICE_MS = 3_000
-/** A shutdown may end the command before it ends this peer. */
+/**
+ * The delay before a failure of `sleep.command` is reported, because a successful shutdown may kill the command before
+ * it stops this peer.
+ */
 const SHUTDOWN_MS = 5_000
 
 type Wakers = { readonly card: Card | undefined; readonly byPacket: PeerId[]; readonly byHook: PeerId[] }
@@ -52,7 +61,7 @@ type Armed = { readonly card?: Card; readonly wakers: readonly PeerId[] }
 const NO_WAKER =
   'no peer could wake it: none is on the network of its card (sleep.interface), and none has a sleep.wakeCommand'
 
-/** What a sleep of this host would do, or why it is refused. */
+/** Describes the steps that a sleep of this host would take, or fails with the reason why it is refused. */
 export function* foresee(context: Context, does: SleepJob['does']): Routine<string[]> {
   const self = context.config.identity.peer
   const vms = vmsHere(context).map(({ name }) => name)
@@ -75,12 +84,12 @@ export function* foresee(context: Context, does: SleepJob['does']): Routine<stri
 
 export function* depart(context: Context, record: SleepRecord): Routine {
   const { turn } = record
-  // The host must not stay `leaving` after a bug.
+  // Bugs are caught here, so that the host does not stay in the state `leaving`.
   const prepared = yield* attemptIsolated(prepare(context, record))
   if (!prepared.ok)
     return yield* commitInTurn(context, turn, { to: 'awake', why: reasonOf(prepared.failure) })
   if (!isInTurn(context, turn + 1) || ownRecord(context)?.state !== 'stopping') return
-  // A host that is suspended may lose its power.
+  // The store is synced first, because a suspended host may lose its power.
   yield* attempt(waitFor((done) => context.ports.store.write([], true, done)))
   const fault = yield* suspend<Fault>((resume) => context.ports.power.sleep(resume))
   if (fault === undefined) return
@@ -88,7 +97,7 @@ export function* depart(context: Context, record: SleepRecord): Routine {
   if (context.isReady()) yield* commitInTurn(context, turn + 1, { to: 'awake', why: fault })
 }
 
-/** All stages up to `stopping`, which ends the record's turn. */
+/** Runs all stages up to the commit of `stopping`, which advances the sleep record's version (`turn`). */
 function* prepare(context: Context, record: SleepRecord): Routine {
   const { turn } = record
   const movesVms = openJobs(record)[0]?.does !== 'step'
@@ -102,7 +111,10 @@ function* prepare(context: Context, record: SleepRecord): Routine {
   while (isInTurn(context, turn)) yield* proposeStop(context, turn, yield* arm(context))
 }
 
-/** A drain, which has its own timeouts. One that has begun before a restart continues. */
+/**
+ * Moves this host's VMs away with a drain, which has its own timeouts. A drain that began before a restart is
+ * continued.
+ */
 function* moveVms(context: Context, turn: number): Routine {
   const { peer, peerName } = context.config.identity
   const names = vmsHere(context).map(({ id }) => id)
@@ -125,7 +137,7 @@ function* giveSoleCopies(context: Context, turn: number): Routine {
   requireTurn(context, turn)
 }
 
-/** Arms the NIC for magic packets. Where that fails, a peer with a hook is enough. */
+/** Arms the NIC for Wake-on-LAN. If that fails, a peer with a `sleep.wakeCommand` is enough. */
 function* arm(context: Context): Routine<Armed> {
   const { byHook, byPacket, card } = yield* findWakers(context)
   const byHookAlone = (why: string): Armed =>
@@ -147,15 +159,16 @@ function* proposeStop(context: Context, turn: number, { card, wakers }: Armed): 
     versions: observation.versions(),
     ...(abilities && { abilities: JSON.stringify(abilities) }),
   }
-  // Others keep its last sample, which must not list a job as running.
+  // A fresh sample is published, because other peers keep this host's last sample, which must not list a job as
+  // running.
   observation.publishSoon()
-  // Whatever the answer, the log tells whether it was committed.
+  // The result is ignored, because the log shows afterwards whether the entry was committed.
   yield* attempt(commitStep(context, config.identity.peer, turn, { to: 'stopping', sleeper }))
   do yield* sleep(NOTICE_MS)
   while (!(yield* attempt(catchUp(context, 'site'))).ok)
 }
 
-/** Repeats the proposal while the site has no leader. */
+/** Commits a change to this host's sleep record, and retries while the site has no leader. */
 function* commitInTurn(context: Context, turn: number, change: Change): Routine {
   for (;;) {
     requireTurn(context, turn)
@@ -165,7 +178,7 @@ function* commitInTurn(context: Context, turn: number, change: Change): Routine 
   }
 }
 
-/** Ends the departure if the record has gone on without it, for example after `peer wake`. */
+/** Ends the departure if something else has advanced the sleep record, for example `peer wake`. */
 function requireTurn(context: Context, turn: number): void {
   if (!isInTurn(context, turn)) refuse({ code: 'CANCELLED', what: 'the sleep' })
 }

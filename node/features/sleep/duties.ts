@@ -1,4 +1,4 @@
-/** What other peers rely on this host for. It sleeps only once there is nothing. */
+/** Lists the duties for which other peers rely on this host. The host sleeps only once it has no duty left. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
 import { isQuorum } from '../../../protocols/raft/quorum.ts'
@@ -19,7 +19,7 @@ export const listing = (words: string, things: readonly string[]): string | unde
 const hasMesh = ({ agreement: { mesh } }: Context): boolean =>
   !mesh.freshness().stale && mesh.contact.missing().length === 0
 
-/** Waiting does not end these. */
+/** The duties that waiting cannot end, so that a sleep is refused at once. */
 const BONDS: readonly Duty[] = [
   ({ copies }, self) =>
     listing(
@@ -68,7 +68,10 @@ const DUTIES: readonly Duty[] = [
   },
 ]
 
-/** Other sites learn from the mesh's log that the host is leaving. Those that are cut off replace it when they are back. */
+/**
+ * The duties towards other sites, which learn from the mesh's log that this host is leaving. A site that is cut off
+ * replaces the host when it is back.
+ */
 const MESH_DUTIES: readonly Duty[] = [
   ({ agreement }, self) =>
     agreement.mesh.state.peers[self]?.sleep ? undefined : "the mesh's log has not recorded its sleep",

@@ -1,4 +1,7 @@
-/** `peer sleep` and `peer wake`: they begin a job in the log of the host's site. departure.ts and watch.ts carry it out. */
+/**
+ * Handles `peer sleep` and `peer wake`, which start a job in the log of the host's site. departure.ts and watch.ts
+ * carry the job out.
+ */
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { PROPOSE_MS, REQUEST_MS } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -15,7 +18,7 @@ import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The host reads the log, asks its neighbours twice, and commits. */
+/** The timeout of a forwarded order, in which the host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS
 
 type Order = CallOf<'peer.wake'>
@@ -67,7 +70,10 @@ export const SLEEP_ORDERS = {
   'sleep.inherit': (context, { params }) => takeSoleCopy(context, params),
 } satisfies Handlers
 
-/** Finds the host that the order names. The handler continues only at that host's site. */
+/**
+ * Finds the host that an order names, and forwards the order to that host's site. Returns only if this peer belongs to
+ * that site.
+ */
 function* atSiteOfHost(context: Context, call: Order): Routine<FoundPeer> {
   const { identity } = context.config
   const peer = must(findPeer(context, call.params.name === 'self' ? identity.peer : call.params.name))
@@ -85,7 +91,7 @@ function* passOn(context: Context, call: Order, peer: FoundPeer, to: PeerId | un
 const isSilent = ({ config, observation }: Context, host: PeerId): boolean =>
   host !== config.identity.peer && observation.liveness.stateOf(host) !== 'alive'
 
-/** A command that is typed again follows the job of the first. */
+/** Returns the id of an existing job for the same order, so that a repeated command follows the first command's job. */
 function knownJob(
   context: Context,
   host: PeerId,

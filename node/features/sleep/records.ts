@@ -1,4 +1,4 @@
-/** Changes the record of a host that sleeps. */
+/** Commits changes to a host's sleep record in the site's log. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { STEP_TEXT_MAX } from '../../../protocols/limits.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -19,13 +19,16 @@ export type Change = Omit<Extract<Command, { kind: 'sleep-step' }>, 'host' | 'ki
 export const recordOf = ({ agreement }: Context, host: PeerId): SleepRecord | undefined =>
   agreement.site.state.sleep?.[host]
 
-/** Fails unless the record is still at this turn. */
+/** Commits one step of a sleep or wake. Fails unless the record's version is still `turn`. */
 export function* commitStep(context: Context, host: PeerId, turn: number, change: Change): Routine {
   const why = (change.why ?? '').slice(0, STEP_TEXT_MAX)
   yield* commit(context, { kind: 'sleep-step', host, turn, ...change, why })
 }
 
-/** Ends once this peer has applied the entry. The peer whose entry changes the state or ends a job reports that. */
+/**
+ * Commits a sleep command, and waits until this peer has applied it. The peer whose entry changes the host's state or
+ * ends a job records that in its journal.
+ */
 export function* commit(context: Context, command: Command): Routine {
   const { agreement, config, ports } = context
   const { host } = command
@@ -47,7 +50,7 @@ export function* commit(context: Context, command: Command): Routine {
 
 const ASKED = 'an operator has asked for it'
 
-/** False if it is no open job of this kind. */
+/** Cancels a sleep or wake job. Returns false if `id` is not an open job of that kind. */
 export function* cancelSleepJob(context: Context, id: string): Routine<boolean> {
   const records = Object.entries(context.agreement.site.state.sleep ?? {})
   const [host] = records.find(([, record]) => openJobs(record).some((job) => job.id === id)) ?? []

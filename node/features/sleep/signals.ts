@@ -1,4 +1,7 @@
-/** Sends the signal that wakes a host: magic packets, or a hook. The peers that can do so take turns. */
+/**
+ * Sends the signal that wakes a host: Wake-on-LAN packets, or the hook `sleep.wakeCommand`. The peers that can do so
+ * take turns.
+ */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
@@ -10,13 +13,13 @@ import { recordOf } from './records.ts'
 import { awakePeers } from '../placement/site-needs.ts'
 import type { Context } from './context.ts'
 
-/** A host that is still shutting down ignores a signal, so they are repeated. */
+/** The interval at which wake signals are repeated, because a host that is still shutting down ignores them. */
 const SIGNAL_MS = 5_000
-/** A hook has 30 s. */
+/** The timeout for a peer to send a signal. It covers the 30 s that `sleep.wakeCommand` may take. */
 const ANSWER_MS = 35_000
 export const LOOK_MS = 500
 
-/** Why the power switch has failed, or undefined after a success. */
+/** The reason why a power operation has failed, or `undefined` after a success. */
 export type Fault = string | undefined
 
 /** The signals of one attempt to wake a host. */
@@ -34,7 +37,7 @@ export class Signals {
     this.#host = host
   }
 
-  /** Why none was sent, if any was tried. */
+  /** The reason why no signal could be sent. It is `undefined` if a signal was sent, or none was tried. */
   get fault(): string | undefined {
     return this.#isSent ? undefined : this.#fault
   }
@@ -73,7 +76,10 @@ export function* signalHere(context: Context, host: PeerId): Routine<Fault> {
   return yield* suspend<Fault>((resume) => ports.power.wake(woken, resume))
 }
 
-/** A job of this peer, for a site without a majority: its recovery needs every host. */
+/**
+ * Wakes a host with a local job that needs no log. A site without a majority uses it, because its recovery needs every
+ * host.
+ */
 export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: string }> {
   const { jobs, observation } = context
   const { clock } = context.ports
@@ -85,7 +91,7 @@ export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: 
   return yield* startJob(context, { kind: 'wake', subject: peer }, function* (job) {
     const signals = new Signals(context, host)
     const endMs = clock.nowMs() + timeoutMsOf(context, host)
-    // A cancel must end the job at once, or the next order would join it.
+    // A cancel must end the job at once. Otherwise the next order would join the cancelled job.
     const cancel = yield* spawn(suspend<Event>((resume) => job.signal.addEventListener('abort', resume)))
     job.phase('waking')
     for (;;) {

@@ -1,6 +1,7 @@
 /**
- * Acts on the records of hosts that sleep. A host that is leaving hands its work over. The site's leader sees hosts fall silent and
- * return, wakes those that are needed, and tells the mesh. Without such a host no timer runs.
+ * Acts on the records of hosts that sleep. A host that is leaving hands its work over. The site's leader sees hosts
+ * fall silent and return, wakes the hosts that are needed, and updates the mesh's log. No timer runs while all hosts
+ * are awake.
  *
  * Invariant: everything here follows from the logs, so a new leader continues. Only its timeouts begin again.
  */
@@ -23,22 +24,28 @@ import { LOOK_MS, Signals, timeoutMsOf, wakeWithoutLog } from './signals.ts'
 import { awakePeers, needsOf, whyWanted } from '../placement/site-needs.ts'
 import type { Context } from './context.ts'
 
-/** Between two searches for a reason to wake a host. Each reads all VMs of the site. */
+/** The interval between two searches for a reason to wake a host. Each search reads all VMs of the site. */
 const NEEDS_MS = 5_000
-/** Between two plans for the VMs of a host that stays lost. */
+/** The interval between two placement plans for the VMs of a host that stays lost. */
 const PLAN_MS = 30_000
-/** Between two signals to a host whose wake has failed. */
+/** The interval between two signals to a host that has failed to wake. */
 const MISSING_MS = 60_000
-/** The voters are back sooner after a power cut. */
+/** The time without a leader after which all sleeping hosts are woken. After a power cut the voters are back sooner. */
 const LEADERLESS_MS = 180_000
-/** The peer of a host that is leaving may restart. */
+/**
+ * The time for which a leaving host may be unreachable before its sleep is undone, which allows for a restart of its
+ * peer.
+ */
 const RESTART_MS = 30_000
 
-/** What the leader has seen of one turn of a record. */
+/** The leader's in-memory state for one version (`turn`) of a sleep record. */
 type Seen = { readonly turn: number; readonly sinceMs: number; readonly signals: Signals }
 
 const seenBy = memory(() => new Map<PeerId, Seen>())
-/** `departureTurn`: the turn of this host's record in which its last departure has begun. */
+/**
+ * This peer's own sleep state in memory. `departureTurn` is the version of its sleep record at which its last departure
+ * began.
+ */
 const ownPart = memory(() => ({ departureTurn: -1, hasWokenAll: false }))
 
 export const SLEEP_LOOPS: readonly Loop<Context>[] = [
@@ -82,7 +89,10 @@ export const SLEEP_LOOPS: readonly Loop<Context>[] = [
   },
 ]
 
-/** The key is the turn, so that a cancelled departure that still waits for a copy does not hold up the next one. */
+/**
+ * Returns the loop key of a departure that has yet to begin. The key is the record's version, so that a cancelled
+ * departure that still waits for a data transfer does not block the next departure.
+ */
 function newDeparture(context: Context): string[] {
   const own = recordOf(context, context.config.identity.peer)
   return own?.state === 'leaving' && own.turn !== ownPart(context).departureTurn ? [String(own.turn)] : []
@@ -101,7 +111,10 @@ function watchedHosts({ agreement }: Context): PeerId[] {
   )
 }
 
-/** A drained host is left alone: it may be open on a bench. */
+/**
+ * Returns the sleeping hosts that may be woken automatically. A drained host is left alone, because it may be opened up
+ * for repair.
+ */
 const wakeableHosts = (context: Context): PeerId[] =>
   watchedHosts(context).filter(
     (host) => recordOf(context, host)?.state === 'asleep' && !isDrained(context, host),
@@ -133,7 +146,7 @@ function* follow(context: Context, host: PeerId): Routine {
   const isCalled = openJobs(record).length > 0
   if (liveness.answers(host)) {
     const back = yield* attempt(ask(context, host, 'sleep.back', {}))
-    // A missing host may only have been cut off, so its return proves nothing.
+    // A host in the state `missing` may only have been cut off, so its return does not prove that waking works.
     const proof = state === 'waking' && { isWoken: signals.fault === undefined }
     if (back.ok && back.value.isReady && !signals.isSending)
       return yield* step({ to: 'awake', why: signals.fault ?? '', ...proof })
@@ -142,7 +155,7 @@ function* follow(context: Context, host: PeerId): Routine {
   if (isCalled && isLate) yield* step({ to: 'missing', isWoken: false, why: signals.whyUnanswered })
 }
 
-/** One host at a time. */
+/** Wakes a sleeping host that the site needs, at most one per call. */
 function* wakeIfNeeded(context: Context): Routine {
   function* wake(name: PeerId, why: string): Routine {
     yield* askHere(context, 'peer.wake', { name, why, dryRun: false })
@@ -165,7 +178,10 @@ function* wakeIfNeeded(context: Context): Routine {
   }
 }
 
-/** Once for each loss of the majority, by the first peer that is left. */
+/**
+ * Wakes all sleeping hosts that are not drained if the site has had no leader for LEADERLESS_MS. The first awake peer
+ * does that, once for each loss of the majority.
+ */
 function* wakeIfLeaderless(context: Context): Routine {
   const own = ownPart(context)
   const { ageMs, stale } = context.agreement.site.freshness()
@@ -181,7 +197,7 @@ function isDrained(context: Context, host: PeerId): boolean {
   return context.agreement.mesh.state.peers[host]?.draining === true
 }
 
-/** The commands that bring the mesh's log in line with the site's. */
+/** Returns the commands that copy the hosts' sleep states from the site's log to the mesh's log. */
 function unpublished({ agreement, config }: Context) {
   const { mesh, site } = agreement
   return admittedOf(mesh.state.peers, config.identity.site).flatMap(({ peer }) => {

@@ -1,4 +1,7 @@
-/** What an operator sees and types inside a guest. The channels to it are in node/drivers/guest-access/. */
+/**
+ * Handles an operator's access to a guest: its logs, console, screen, commands, files and ports. The channels to the
+ * guest are in node/drivers/guest-access/.
+ */
 import { refuse } from '../../../protocols/outcome.ts'
 import { suspend, waitFor } from '../../base/routine.ts'
 import { type Guest, guestAddresses, type GuestAddresses } from '../../drivers/guest-access/addresses.ts'
@@ -22,7 +25,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 const ANSWER_MS = 10_000
 
 export const GUEST_ACCESS = {
-  /** The last lines, or with `after` what the guest has written since. */
+  /** Returns the last lines of a guest's log, or with `after` the text that the guest has written since that position. */
   *'vm.logs'(context, call) {
     const { after, lines: count } = call.params
     const { guests, logs } = context.ports.guestAccess
@@ -31,7 +34,7 @@ export const GUEST_ACCESS = {
     const { text, ...part } = yield* waitFor<LogPart>((done) => guests.log(id, after ?? '', done))
     if (after !== undefined && after !== '') return { lines: [], text, ...part }
     const lines = text.split(/\r?\n/)
-    // An unfinished line, which may be a question to the user, does not count.
+    // An unfinished last line, which may be a prompt, is returned in addition to the requested lines.
     if (after === '') return { lines: [], text: lines.slice(-count - 1).join('\n'), ...part }
     if (lines.at(-1) === '') lines.pop()
     return { lines: lines.slice(-count) }
@@ -89,7 +92,10 @@ export const GUEST_ACCESS = {
 
   'vm.screen': (context, call) => admit(context, call, { kind: 'screen' }),
 
-  /** The answer is the channel itself: the control socket joins it to the command that asked. */
+  /**
+   * Opens a channel to a guest with a ticket. The answer is the channel itself, which the control socket connects to
+   * the command that asked.
+   */
   'guest.connect': ({ ports }, { params }) =>
     waitFor((done) => ports.guestAccess.connect(params.peer, params.ticket, done)),
 } satisfies Handlers
@@ -105,7 +111,7 @@ function checkSidecar(spec: VmSpec, sidecar: string | undefined): void {
 
 type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
 
-/** The guest's host issues a ticket for the channel that follows. */
+/** Forwards the request to the guest's host, which issues a ticket for opening a channel to the guest. */
 function* admit(context: Context, call: Call<{ name: string; by: string }>, purpose: Purpose) {
   const { id, name } = yield* atHost(context, call, ANSWER_MS)
   return ticketFor(context, { id, name }, call.params.by, purpose)
@@ -131,12 +137,15 @@ export function ticketFor(
   }
 }
 
-/** The guest as it runs: a card or a forward that waits for the next start leads nowhere. */
+/**
+ * Returns a guest with the spec that it was started with, because a NIC or port forward that is pending until the next
+ * start does not work yet.
+ */
 export function guestOf({ vms }: Pick<Context, 'vms'>, { id, name, spec }: SiteVm): Guest {
   return { id, name, spec: specOf({ spec: vms.startedSpec(id) ?? spec }) }
 }
 
-/** Keys of the spec that were changed since the guest was started. */
+/** Returns the spec keys whose changes are pending until the guest's next start. */
 function atNextStart({ vms }: Context, vm: SiteVm): string[] {
   const spec = vms.startedSpec(vm.id)
   return spec === undefined ? [] : changedKeys(specOf({ spec }), specOf(vm)).atNextStart

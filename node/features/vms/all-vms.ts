@@ -1,11 +1,12 @@
 /**
- * `vm list`, with the VMs that gossip leaves out: a sample names some of a host's VMs and a digest some of a site's (protocols/limits.ts), and
- * the others are asked for when an operator lists VMs.
+ * Handles `vm list`, including the VMs that gossip leaves out: a sample names some of a host's VMs and a digest some of
+ * a site's (protocols/limits.ts), and the remaining VMs are fetched when an operator lists VMs.
  *
- *   this peer ──vm.page of: host──▶ each host of this site whose sample is cut
- *             ──vm.page of: site──▶ a peer of each other site whose digest is cut, which asks its hosts first
+ *   this peer ──vm.page of: host──▶ each host of this site whose sample is truncated
+ *             ──vm.page of: site──▶ a peer of each other site whose digest is truncated, which asks its hosts first
  *
- * An answer is used for MORE_MS. Then the next list uses it once more, and asks again; without one the list waits for up to WAIT_MS.
+ * An answer is cached for MORE_MS. After that, the next list still uses it but refreshes it in the background. Without
+ * a usable answer the list waits for up to WAIT_MS.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
@@ -18,17 +19,20 @@ import { refreshReplicas } from '../../toolkit/fresh-load.ts'
 import { showVms, vmViewer } from './list.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
+/** The time for which an answer is cached, which equals the lifetime of a sample. An answer with 1,000 VMs has 300 KB. */
 const MORE_MS = 10_000
-/** Two round trips over a slow link, and a page at 5 Mbit/s. */
+/** The time that a list waits for answers: two round trips over a slow link, and one page at 5 Mbit/s. */
 const WAIT_MS = 2_000
-/** For the hosts of the site that is asked. */
+/** The time that a peer which answers for its site waits for the site's hosts. */
 const HOSTS_WAIT_MS = 1_000
-/** Half of what an answer may have: names and reasons may need escapes. */
+/**
+ * The limit for the VMs in one page. It is half of what an answer may hold, because names and reasons may need
+ * escaping.
+ */
 const PAGE_LENGTH_MAX = 200 * 1024
 
 type Source = { readonly id: string; readonly of: 'host' | 'site'; readonly peer: PeerId }
-/** The fetches in progress, by source. Lists that overlap share them. */
+/** The fetches in progress, keyed by the id of the host or site. Concurrent lists share them. */
 const fetchesOf = memory(() => new Map<string, Branch<void>>())
 
 export const VM_LIST = {
@@ -39,7 +43,7 @@ export const VM_LIST = {
     return showVms(context, params)
   },
 
-  /** For another peer: VMs of this host, or of this site, in the order of their ids. */
+  /** Returns one page of the VMs of this host or of this site to another peer, ordered by id. */
   *'vm.page'(context, { params: { of, after } }) {
     if (of === 'site') yield* within(HOSTS_WAIT_MS, refresh(context, cutHosts(context)))
     const { agreement, config } = context
@@ -51,7 +55,7 @@ export const VM_LIST = {
     let length = 0
     for (const vm of listed) {
       const reported = reportedVm.parse(view(vm))
-      // Released peers refuse a page with a state that they do not know.
+      // `asleep` is sent as `paused`, because peers of older releases refuse a page with a state that they do not know.
       if (reported.state === 'asleep') reported.state = 'paused'
       length += JSON.stringify(reported).length
       if (length > PAGE_LENGTH_MAX) break
@@ -61,7 +65,7 @@ export const VM_LIST = {
   },
 } satisfies Handlers
 
-/** Ends once `showVms` has the VMs that gossip leaves out, or after WAIT_MS. */
+/** Waits until `showVms` has the VMs that gossip leaves out, but at most WAIT_MS. */
 export function* refreshVms(context: Context): Routine {
   yield* within(WAIT_MS, refresh(context, [...cutHosts(context), ...cutSites(context)]))
 }
@@ -74,7 +78,10 @@ function cutHosts({ agreement, config, observation }: Context): Source[] {
   })
 }
 
-/** The leader of the site's group, which published the digest, has the samples of all hosts. */
+/**
+ * Returns the sites whose digest is truncated, each with a peer to ask. The digest's author is preferred, because as
+ * the site's leader it has the samples of all hosts.
+ */
 function cutSites({ agreement, config, observation }: Context): Source[] {
   return Object.keys(agreement.mesh.state.sites).flatMap((id) => {
     const digest = id === config.identity.site ? undefined : observation.digest(id)?.digest
@@ -85,7 +92,7 @@ function cutSites({ agreement, config, observation }: Context): Source[] {
   })
 }
 
-/** Waits only for the sources whose last answer is too old to be shown. */
+/** Refreshes the outdated answers. It waits only for the sources whose last answer is too old to be shown. */
 function* refresh(context: Context, sources: readonly Source[]): Routine {
   const { observation } = context
   const ageOf = ({ id }: Source): number => observation.moreVms(id)?.ageMs ?? Infinity
@@ -106,7 +113,10 @@ function* fetchShared(context: Context, source: Source): Routine {
   }
 }
 
-/** If a page fails, the source's earlier answer stays, because that one is complete. */
+/**
+ * Fetches all pages from a source. If a page fails, the source's previous answer is kept, because that answer is
+ * complete.
+ */
 function* fetchPages(context: Context, { id, of, peer }: Source): Routine {
   const vms: ReportedVm[] = []
   while (vms.length < SITE_VMS_MAX) {

@@ -1,4 +1,7 @@
-/** `failover: automatic` needs the synchronous copy, from the VM's own rule or from that of its site. */
+/**
+ * Checks that a VM with `failover: automatic` has a synchronous copy, through its own protection rule or its site's
+ * rule.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import { listed } from '../../base/text.ts'
 import type { SiteState } from '../../state/site.ts'
@@ -10,11 +13,18 @@ import { siteRule } from '../../vm/site-rule.ts'
 
 type Keys = Pick<VmSpec, 'failover' | 'name' | 'protect'>
 
-/** True of a spec that a released version stored, and of a VM that has left the site whose rule gave it a copy. */
+/**
+ * Returns whether a VM has `failover: automatic` without a synchronous copy. That happens with a spec that an older
+ * release stored, and when a VM has left the site whose rule gave it the copy.
+ */
 export const isWithoutEffect = (site: SiteState, { failover, protect }: Keys): boolean =>
   failover === 'automatic' && !isSynchronous(protect ?? siteRule(site.protect))
 
-/** @param before Undefined for a new VM. One whose key has no effect already may change in every other way. */
+/**
+ * Refuses a spec that has automatic failover without a synchronous copy. A VM that is already in that state may still
+ * change in every other way.
+ * @param before The previous spec, or `undefined` for a new VM.
+ */
 export function whyNotAutomatic(site: SiteState, after: Keys, before?: Keys): Failure | undefined {
   if (!isWithoutEffect(site, after) || (before && isWithoutEffect(site, before))) return undefined
   const { name } = before ?? after
@@ -28,7 +38,7 @@ export function whyNotAutomatic(site: SiteState, after: Keys, before?: Keys): Fa
   }
 }
 
-/** Why the site cannot have this rule instead of its present one. */
+/** Refuses a new site rule that would end the synchronous copy of a VM with automatic failover. */
 export function whyCopiesStay(site: SiteState, after: Protection): Failure | undefined {
   if (isSynchronous(after) || !isSynchronous(siteRule(site.protect))) return undefined
   const names = Object.values(site.vms)

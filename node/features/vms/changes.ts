@@ -47,18 +47,27 @@ import { whyLocked } from './fleet-locks.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
+/**
+ * The VMs whose new spec is not committed yet. A second change is refused meanwhile, because it would start from the
+ * old spec and undo the first change.
+ */
 const changingOf = memory(() => new Set<VmId>())
 
-/** A follower hears of a commit with the leader's next message. One that takes longer has lost its leader. */
+/**
+ * The time that a follower waits to apply a committed change. It learns of the commit with the leader's next message,
+ * so a longer wait means that it has lost its leader.
+ */
 const APPLY_MS = 1_000
-/** An operator waits for the host's answer. Without it a new disk gets a slot that was never used. */
+/**
+ * The timeout for the host's report of the VM's disks, while an operator waits. Without the report, a new disk gets a
+ * slot that was never used.
+ */
 const DISKS_MS = 2_000
 
 type Change = Params<'vm.set'>
 type Changed = Answer<'vm.set'>
 
-/** What hosts have answered. `disks` holds for the spec that it names. */
+/** The facts that hosts have reported for a change. `disks.state` is valid only for the spec in `disks.spec`. */
 type Learnt = {
   readonly abilities: AbilitiesByHost
   readonly disks: { readonly spec: string; readonly state: DiskState | undefined } | undefined
@@ -74,13 +83,14 @@ export const VM_CHANGES = {
     const byId = withParams(call, { name: id })
     const forwarded = yield* answerOf<Changed | void>(committedAtLeader(context, byId))
     if (forwarded === undefined) return yield* changeAtLeader(context, id, params)
-    // The next command reads the spec at this peer, and may build a change on it.
+    // This peer waits until it has applied the change, because the next command reads the spec here and may build
+    // another change on it.
     if (!params.dryRun && hasChanges(forwarded))
       yield* poll(APPLY_MS, () => agreement.site.state.vms[id]?.spec !== spec)
     return forwarded
   },
 
-  /** It goes through `vm.set`, which an older leader knows too. */
+  /** Changes a VM's protection rule. It uses `vm.set`, which a leader of an older release knows too. */
   *'vm.protect'(context, call) {
     const { id: name } = yield* atSite(context, call)
     const via = call.params.addBackup?.via
@@ -143,7 +153,8 @@ export function* changeAtLeader(
     const condition = queued ? { queued } : basedOn(agreement.site, read)
     const outcome = yield* attempt(proposeSpec(context, vm, command, { ...command, ...condition }))
     if (outcome.ok) return answer
-    // A VM that it depends on was renamed meanwhile, or another leader has changed the spec.
+    // The change is planned again if the spec has changed meanwhile, either through another leader or because a
+    // dependency of the VM was renamed.
     const isOutdated =
       ['NOT_FOUND', 'STALE'].includes(outcome.failure.code) && agreement.site.state.vms[id]?.spec !== read
     if (!isOutdated) refuse(outcome.failure)
@@ -155,7 +166,7 @@ function* learnDisks(context: Context, { host, id: name, spec }: SiteVm): Routin
   return { spec, state: answer.ok ? answer.value.disks : undefined }
 }
 
-/** Fails unless the VM's host can give the change to the running guest. */
+/** Fails unless the VM's host can hot-plug the change into the running guest. */
 function* checkPluggable(context: Context, vm: SiteVm, learnt: Learnt, params: Change): Routine {
   const spec = nextSpec(context, vm, learnt, params)
   const keys = changedKeys(specOf(vm), spec).atNextStart
@@ -200,7 +211,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
       ? changeDisks(before, written, facts)
       : written,
   )
-  // Read again, which gives its keys the order of a stored one.
+  // The spec is serialized and parsed again, which puts its keys in the order of a stored spec.
   const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before, volume }))) })
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
@@ -211,7 +222,11 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
   return spec
 }
 
-/** A dry run and a change without effect have no command. @throws GodwitError when the change is refused. */
+/**
+ * Validates a change, and returns its answer and its log command. A dry run and a change without effect have no
+ * command.
+ * @throws GodwitError when the change is refused.
+ */
 function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change) {
   const { agreement } = context
   const { id } = vm
@@ -252,7 +267,8 @@ function planChange(context: Context, vm: SiteVm, learnt: Learnt, params: Change
     refuseIf(whyNoAddresses(context, { ...vm, spec: text }))
     return { answer }
   }
-  // A site with an older peer refuses the field, and renames only a VM that none depends on.
+  // A site with a peer of an older release refuses the field `dependents`, so it can rename only a VM that no other VM
+  // depends on.
   const isAsked = dependents.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
   const command = {
     kind: 'vm-spec',
@@ -280,7 +296,11 @@ export function siteRefuses(
   )
 }
 
-/** @param told What hosts have answered. Without it, a host that has not published what it can run is not refused for that. */
+/**
+ * Returns a failure if the VM could not stay on its host with the spec `text`.
+ * @param told The abilities that hosts have reported on request. Without this argument, a host that has not published
+ * its abilities is not checked against them.
+ */
 export function hostRefuses(
   context: Context,
   vm: SiteVm,
@@ -290,7 +310,7 @@ export function hostRefuses(
   const spec = specOf({ spec: text })
   const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
   const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told?.get(vm.host)
-  // What the host can run matters only for other hardware.
+  // The host's abilities are checked only if the VM's hardware changes.
   const published = (abilities ?? told) &&
     changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
   const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
@@ -299,7 +319,10 @@ export function hostRefuses(
     : { code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }
 }
 
-/** Proposes a command that gives the VM the spec `next`, after the addresses and ties that it needs. */
+/**
+ * Proposes a command that gives the VM the spec `next`. The network addresses and the site-level `apart` and `together`
+ * rules of that spec are committed first.
+ */
 export function* proposeSpec(
   context: Context,
   { addresses, id, name }: SiteVm,

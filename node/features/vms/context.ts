@@ -1,4 +1,4 @@
-/** What this feature sees of its peer. It may import only the features that it names here. */
+/** Defines the parts of the peer that this feature can use. The feature may import only the features named here. */
 import type { HandlersOf } from '../../toolkit/context.ts'
 import type { Context as OfImages } from '../images/context.ts'
 import type { Context as OfNetworks } from '../networks/context.ts'
@@ -14,7 +14,7 @@ export type Context = OfImages &
   OfPlacement & {
     readonly health: HealthWatcher
     readonly powerCommands: PowerCommands
-    /** What commands on a VM have to know of its move (node/features/moves/host/moves.ts). */
+    /** The part of node/features/moves/host/moves.ts with which commands on a VM take account of its move. */
     readonly moves: {
       activeMove(vm: VmId): string | undefined
       admit(move: string, wanted?: SiteVm['wanted']): (() => void) | undefined
@@ -24,7 +24,7 @@ export type Context = OfImages &
         join<T>(vm: Pick<SiteVm, 'id' | 'name' | 'spec'>, commit: Routine<T>): Routine<T>
       }
     }
-    /** What commands on a VM have to know of its standby (node/features/failover/pairing/host.ts). */
+    /** The part of node/features/failover/pairing/host.ts with which commands on a VM take account of its standby. */
     readonly pairs: {
       readonly host: {
         leasedFrom(vm: VmId): PeerId | undefined
@@ -35,5 +35,5 @@ export type Context = OfImages &
   }
 export type Handlers = HandlersOf<Context>
 
-/** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
+/** The commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>

@@ -1,4 +1,4 @@
-/** The synchronous copy of a VM of this site, where the report of its host does not tell it. */
+/** Derives the state of a VM's synchronous copy in the cases that the report of its host does not cover. */
 import { isArmed, pairOf } from '../../state/pair-status.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -10,11 +10,14 @@ import { isSynchronous } from '../../vm/protection.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context } from './context.ts'
 
-/** A list has thousands of VMs, and most specs need not be parsed. */
+/**
+ * Returns whether a VM has automatic failover. The text search avoids parsing most specs, because a list may have
+ * thousands of VMs.
+ */
 const isAutomatic = (vm: SiteVm): boolean =>
   vm.spec.includes('"automatic"') && specOf(vm).failover === 'automatic'
 
-/** For a VM whose host reports no copy. */
+/** Explains why a VM's host reports no synchronous copy although the VM's settings or its site's rule suggest one. */
 export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | undefined {
   const why = vm.spec.includes('"runtime"') && !specOf(vm).protect && limitOf(specOf(vm), 'synchronous copy')
   if (why && isSynchronous(siteRule(agreement.site.state.protect))) return { state: 'off', at: '', why }
@@ -22,7 +25,10 @@ export function copyWithoutRule({ agreement }: Context, vm: SiteVm): CopyMark | 
   return { state: 'off', at: '', why: 'automatic failover has no effect without rpo 0', isAutomatic: true }
 }
 
-/** For a VM whose host does not answer: its last report is stale, and the site's log decides what happens. */
+/**
+ * Returns the state of a VM's synchronous copy from the site's log. It is used when the VM's host does not answer,
+ * because the host's last report is then stale and the log decides what happens.
+ */
 export function copyByLog(context: Context, vm: SiteVm): CopyMark | undefined {
   const { agreement, config, observation } = context
   const { standby, state } = pairOf(vm) ?? {}

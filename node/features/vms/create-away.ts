@@ -1,8 +1,9 @@
 /**
- * `vm create --site`: has another site create a VM, or chooses the site first. This peer looks up the images, because that site may
- * have no name for them; the VM's host then downloads them by their ids.
+ * Handles `vm create --site`: asks another site to create a VM, and with `auto` chooses that site first. This peer
+ * looks up the images, because that site may have no name for them; the VM's host then downloads them by their ids.
  *
- * Invariant: only one site is asked to create the VM, and only it gets the user data. A lost answer never makes a second VM.
+ * Invariant: only one site is asked to create the VM, and only that site gets the user data. A lost answer never makes
+ * a second VM.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
@@ -20,13 +21,19 @@ import { choiceOf, collectOffers, noSiteFor } from '../placement/offers.ts'
 import { withKernel } from '../../vm/kernel-disc.ts'
 import type { Context } from './context.ts'
 
-/** A dial, user data over a slow link, and a commit there. */
+/**
+ * The timeout for creating a VM at another site. It allows for a dial, for sending the user data over a slow link, and
+ * for a commit there.
+ */
 const CREATE_MS = 10_000
 
 type Order = Params<'vm.create-here'>
 type Created = Answer<'vm.create-here'>
 
-/** Undefined for this peer's own site. @throws GodwitError */
+/**
+ * Returns the site that `--site` or `--host` asks for, or `undefined` for this peer's own site.
+ * @throws GodwitError
+ */
 export function siteAsked(
   context: Context,
   { host, site }: Pick<Params<'vm.create'>, 'host' | 'site'>,
@@ -51,7 +58,7 @@ export function* createElsewhere(
   const { site: _, ...terms } = params
   const names = [...new Set(withKernel(terms.spec).disks.flatMap(({ image }) => image ?? []))]
   const found = yield* parallel(names, (name) => attempt(searchImage(context, name)))
-  // An id that no catalog has comes without its size.
+  // An id that is in no catalog is left out, because its size is unknown.
   const images = found.flatMap((each, at) =>
     each.ok && each.value.site !== '' ? [{ ...each.value, name: names[at] ?? '' }] : [],
   )
@@ -77,7 +84,7 @@ function* createAtBest(context: Context, order: Order): Routine<Answer<'vm.creat
   const { agreement, budgets } = context
   const { cloudInit: _, ...spec } = order.spec
   const { name } = spec
-  // A command that is repeated would otherwise make its VM again at the next site.
+  // The name must be free at every site. Otherwise a repeated command would create its VM again at the next best site.
   const shown = yield* attempt(askHere(context, 'vm.show', { name }))
   if (shown.ok ? shown.value.vm.name === name : shown.failure.code !== 'NOT_FOUND')
     refuse({ code: 'NAME_TAKEN', what: 'vm', name: shown.ok ? `${shown.value.vm.site}/${name}` : name })
@@ -97,6 +104,9 @@ function* createAtBest(context: Context, order: Order): Routine<Answer<'vm.creat
 const downloadSeconds = ({ downloads }: Created): number =>
   (FRAME_SHARE * downloads.reduce((sum, { dataBytes }) => sum + dataBytes, 0)) / WAN_BYTES_PER_S
 
-/** What every site has refused for is a mistake in the command, and keeps its exit status. */
+/**
+ * Returns the first failure if all sites have refused because of a mistake in the command, so that the mistake keeps
+ * its exit status.
+ */
 const mistakeIn = (failures: readonly Failure[]): Failure | undefined =>
   failures.every(({ code }) => code === 'USAGE' || code === 'NOT_FOUND') ? failures[0] : undefined

@@ -1,4 +1,7 @@
-/** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
+/**
+ * Handles `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the
+ * log.
+ */
 import { FLEETS } from '../../../protocols/features.ts'
 import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -50,16 +53,19 @@ import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
 
 type Order = {
-  /** Chosen beforehand, so that a second attempt makes no second VM. */
+  /** The id of the new VM. A caller may choose it beforehand, so that a retry creates no second VM. */
   readonly id?: VmId | undefined
   readonly spec: (hosts: readonly Host[]) => VmSpec
   readonly disks: readonly Pick<SiteImage, 'bytes' | 'dataBytes' | 'image'>[]
   readonly origin?: Origin
-  /** The VM goes to another host only if it does not fit this one. */
+  /** The preferred host. The VM goes to another host only if it does not fit there. */
   readonly preferred?: PeerId | undefined
-  /** The VM goes to no other host. */
+  /** The only host on which the VM may be placed. */
   readonly required?: PeerId | undefined
-  /** Of a fork: the VM whose place it takes in groups by site. The mesh may have lost its majority with that VM's site. */
+  /**
+   * For a fork, the VM whose place it takes in site-level `apart` and `together` groups. The mesh's log is not asked,
+   * because the mesh may have lost its majority with that VM's site.
+   */
   readonly replaces?: VmId | undefined
   readonly twinOf?: VmId | undefined
   readonly start: boolean
@@ -76,12 +82,13 @@ export const VM_CREATION = {
     const misread = whyMisread(call.params.spec.protect)
     if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
     const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
-    // At another site the name would mean a new volume.
+    // A VM that names an existing volume stays at this site, because at another site the name would create a new
+    // volume.
     const isBound =
       away === 'auto' &&
       call.params.spec.disks.some(({ volume = '' }) => isTaken(context.agreement.site.state, volume))
     if (away !== undefined && !isBound) return yield* createElsewhere(context, away, call.params)
-    // An older leader does not know the option.
+    // `site` is removed before forwarding, because a leader of an older release does not know the option.
     const { site: _, ...params } = call.params
     yield* committedAtLeader(context, { ...call, params })
     return yield* createNew(context, params, [])
@@ -109,7 +116,7 @@ export const VM_CREATION = {
   },
 } satisfies Handlers
 
-/** @param foreign Images of other sites, by the names that the spec has for them. */
+/** @param foreign The images of other sites, under the names that the spec uses for them. */
 export function* createNew(
   context: Context,
   { dryRun, extendsRule, host, queued, spec: written, start }: Params<'vm.create'> & Pick<Order, 'queued'>,
@@ -142,7 +149,8 @@ function* create(context: Context, order: Order): Routine<Created> {
   const abilities = yield* learnHosts(context, order.spec([]).placement)
   const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
   const spec = order.spec(reachable)
-  // An older host would give the guest the references in place of the values.
+  // Sealed secrets need the feature level FLEETS. A host of an older release would give the guest the placeholders in
+  // place of the values.
   const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
   refuseIf(agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)))
   refuseIf(refusesRules(context, spec))
@@ -206,7 +214,7 @@ function newVm({ config, ports }: Context, order: Order, spec: VmSpec): NewVm {
   }
 }
 
-/** A sleeping host is chosen only if no other host takes the VM. */
+/** Chooses the host of a new VM. A sleeping host is chosen only if no other host takes the VM. */
 function* chooseHost(context: Context, order: Order, { id, ...vm }: NewVm, hosts: readonly Host[]) {
   const { preferred, replaces } = order
   const mesh = context.agreement.mesh.state
@@ -241,7 +249,7 @@ function hostOfSite(context: Context, typed: string): PeerId {
   return refuse({ code: 'USAGE', why, next: 'godwit peer list' })
 }
 
-/** As much of an id as `image list` shows. */
+/** The shortest accepted prefix of an image id, which is the length that `image list` shows. */
 const LISTED_ID_LENGTH = 12
 
 const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
@@ -256,13 +264,19 @@ export function imageNamed(images: Catalog, name: string, foreign: readonly Site
   )
 }
 
-/** Only the flag `--image` of `vm create` looks a name up in the catalog. A file names an image, so that all its VMs get the same. */
+/**
+ * Advises importing a name of the form `NAME:VERSION` first. Only the flag `--image` of `vm create` looks such a name
+ * up in the catalog. A file must name an imported image, so that all its VMs get the same image.
+ */
 const catalogAdvice = (name: string): object | false =>
   /^[\w-]+:[\w.-]+$/.test(name) && {
     check: `godwit image import ${name.replaceAll(/[:.]/g, '-')} ${name}, and write the first of these names`,
   }
 
-/** The function throws a GodwitError for one that went with its host. */
+/**
+ * Returns a function that looks up an unattached volume. That function throws a GodwitError for a volume that was lost
+ * with a removed host.
+ */
 export const freeVolumeIn =
   ({ agreement: { mesh, site } }: Context): VolumeFacts['volume'] =>
   (name) => {
@@ -274,7 +288,10 @@ export const originsIn = (images: Catalog, foreign: readonly SiteImage[] = []): 
   containerIn: (image) => imageNamed(images, image, foreign).container,
 })
 
-/** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
+/**
+ * Returns the images of a new VM's disks, indexed by slot.
+ * @throws GodwitError when this site cannot create a VM from the spec.
+ */
 export function checkedDisks(
   { agreement }: Context,
   spec: NewSpec,

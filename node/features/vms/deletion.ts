@@ -1,4 +1,7 @@
-/** `vm delete`: the site's log marks the VM, its host deletes guest and disks, and the log forgets it. The answer waits for that. */
+/**
+ * Handles `vm delete`: the site's log marks the VM as being deleted, its host deletes the guest and the disks, and the
+ * log then drops the VM. The answer waits for all of that.
+ */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -22,7 +25,8 @@ export const VM_DELETION = {
   *'vm.delete'(context, call) {
     const { agreement } = context
     let vm = yield* atSite(context, call)
-    // With --force, a host that is lost during the wait leads to a second round.
+    // With --force, the loop checks again after the wait, so that the deletion is forced if the host was lost
+    // meanwhile.
     while (!(call.params.force && needsForce(context, vm))) {
       const { id, name } = vm
       refuseIf(whyVolumesLost(context, vm) ?? whyStranded(context, vm))
@@ -41,7 +45,10 @@ export const VM_DELETION = {
   },
 } satisfies Handlers
 
-/** A reachable host deletes the VM itself, and then nothing of it is left. */
+/**
+ * Returns whether a VM can only be deleted by force. Otherwise its host deletes it normally even with --force, which
+ * leaves nothing behind.
+ */
 function needsForce(context: Context, vm: SiteVm): boolean {
   const isRuntimeLost = isOfProgram(specOf(vm)) && showVm(context, vm).state === 'unknown'
   return isHostLost(context, vm.host) || isRuntimeLost || whyVolumesLost(context, vm) !== undefined
@@ -53,7 +60,10 @@ function whyVolumesLost(context: Context, vm: SiteVm): Failure | undefined {
   return { code: 'USAGE', why, next: 'restore it first, or add --force to give them up' }
 }
 
-/** A VM that is marked for deletion no longer fails over, and its volumes are to outlive it. */
+/**
+ * Refuses to delete a VM whose volumes survive only in its standby copy. A VM that is marked for deletion cannot fail
+ * over, but its volumes must outlive it.
+ */
 function whyStranded(context: Context, vm: SiteVm): Failure | undefined {
   const standby = standbyOf(vm)
   const held = volumesOf(vm).find(({ volume }) => !recordNamed(context.agreement.site.state, volume))

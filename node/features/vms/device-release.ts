@@ -1,4 +1,4 @@
-/** Frees the devices that have left the spec of a VM of this host, once its guest no longer has them. */
+/** Releases the devices that were removed from the spec of a VM of this host, once the running guest has given them up. */
 import type { Loop } from '../../toolkit/loops.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
 import type { Context } from './context.ts'

@@ -1,4 +1,7 @@
-/** `vm explain`: each host of a VM's site as a place for it. Any peer of the site answers, so it works without a leader. */
+/**
+ * Handles `vm explain`, which shows how well each host of a site suits a VM. Any peer of the site answers, so the
+ * command works without a leader.
+ */
 import { ok, refuseIf } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { compare } from '../../base/collections.ts'
@@ -25,7 +28,8 @@ import type { Context, Handlers } from './context.ts'
 export const EXPLANATIONS = {
   *'vm.explain'(context, call) {
     const found = call.found ? ok(call.found) : findVm(context, call.params.name)
-    // Not through its host, which may be the one older peer of that site.
+    // The request goes to the site instead of the VM's host, which may be the one peer there that runs an older
+    // release.
     if (found.ok && found.value.siteId !== context.config.identity.site) {
       const { id: name, site, siteId } = found.value
       const byId = { ...call, params: { name } }
@@ -33,7 +37,7 @@ export const EXPLANATIONS = {
     }
     const vm = yield* atSite(context, call)
     const abilities = yield* learnHosts(context, specOf(vm).placement)
-    // Its own host is judged without it, like the others.
+    // The VM's current host is scored as if the VM were not on it, like the other hosts.
     const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
     const isPinned = staysOnHost(specOf(vm))
     const open = hosts.map((host) =>
@@ -54,7 +58,7 @@ export const EXPLANATIONS = {
 
 const tenths = (points: number): number => Math.round(points * 10) / 10 + 0
 
-/** The best host first. Of equal ones a VM keeps its own. */
+/** Returns the verdict on each host, the best host first. The VM's current host wins a tie. */
 function* explain(
   context: Context,
   vm: Parameters<typeof requestOf>[0] & { host?: string },

@@ -30,8 +30,9 @@ export const VM_SEARCH = {
 } satisfies Handlers
 
 /**
- * A recovered log may have lost the entry that restored this VM. So the VM may run on a host that has not reported its VMs since the
- * recovery. No host is named if the VM was deleted after the recovery, because the operator has then said that it is gone.
+ * Returns a host that has not reported its VMs since a recovery of the site's log. The VM may run there, because the
+ * recovered log may have lost the entry that restored it. No host is named if the VM was deleted after the recovery,
+ * because the operator has then declared it gone.
  */
 function unheardHost(context: Context, vm: VmId): { unheard: string } | undefined {
   const { mesh, site } = context.agreement

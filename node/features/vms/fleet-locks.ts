@@ -1,4 +1,4 @@
-/** What its fleet forbids an operator to do with a VM. */
+/** Refuses the changes and moves that a VM's fleet forbids. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { fleetOfVm } from '../../state/site-fleets.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
@@ -6,7 +6,10 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { isUnder, keysBetween } from '../../vm/spec-paths.ts'
 
-/** The project is always locked: the operators of the fleet's project decide what the VM runs. So is a bar, which a release would drop. */
+/**
+ * Refuses a change to a key that the VM's fleet locks. `project` is always locked, because the operators of the fleet's
+ * project decide what the VM runs. Setting `barred` is locked too, because a new revision would drop the key.
+ */
 export function whyLocked(site: SiteState, vm: SiteVm, next: VmSpec): Failure | undefined {
   const fleet = fleetOfVm(site, vm.id)
   if (fleet === undefined) return undefined
@@ -19,7 +22,7 @@ export function whyLocked(site: SiteState, vm: SiteVm, next: VmSpec): Failure | 
     : { code: 'USAGE', why, next: `change its files, or \`godwit fleet release ${fleet.name}\` at its site` }
 }
 
-/** Why the VM may not move to another site. */
+/** Refuses to move a fleet's VM to another site. */
 export function whyBound(site: SiteState, { id, name }: SiteVm): Failure | undefined {
   const fleet = fleetOfVm(site, id)?.name
   const next = `\`godwit fleet release ${fleet}\` at its site`

@@ -1,6 +1,7 @@
 /**
- * The VMs of the mesh as this peer knows them. Those of this site are in its log; their states come from their hosts, by gossip. VMs of
- * other sites come from the digests of those sites. What gossip leaves out was asked for by all-vms.ts.
+ * Builds the views of the mesh's VMs from this peer's knowledge. The VMs of this site are in its log, and their states
+ * come from their hosts by gossip. The VMs of other sites come from those sites' digests. all-vms.ts fetches the VMs
+ * that gossip leaves out.
  */
 import { printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
@@ -31,12 +32,15 @@ type Host = {
   reported(vm: VmId): (Reported & { readonly ageMs: number }) | undefined
 }
 
-/** A VM of this site. The state of a VM on another host is the one that this host published last. */
+/** Returns the view of a VM of this site. For a VM on another host, it shows the state that that host published last. */
 export const showVm = (context: Context, vm: SiteVm): VmView => vmViewer(context)(vm)
 
-/** A VM's place in the list. Its view takes many times as long, and is made only if it is shown. */
+/**
+ * An entry in the list of VMs. Building its view takes many times as long as building the entry, so that is done only
+ * if the VM is shown.
+ */
 type Entry = { readonly id: VmId; readonly site: string; readonly name: string; view(): VmView }
-/** `after`: site/name. */
+/** One page of the list. `after` is the `site/name` of the VM after which the page begins. */
 type Part = { readonly after?: string | undefined; readonly limit?: number | undefined }
 
 export const showVms = (context: Context, { after, limit = Infinity }: Part = {}): VmView[] =>
@@ -45,7 +49,7 @@ export const showVms = (context: Context, { after, limit = Infinity }: Part = {}
     .map((each) => each.view())
     .toArray()
 
-/** In the order of sites and names. A site is looked at only when the caller gets to it. */
+/** Returns the VMs ordered by site and name. The iterator is lazy, and reads a site only when the caller reaches it. */
 export function listedVms(context: Context, after = ''): IteratorObject<Entry> {
   const { agreement, config } = context
   const { siteName } = config.identity
@@ -77,7 +81,10 @@ export function listedVms(context: Context, after = ''): IteratorObject<Entry> {
     )
 }
 
-/** As the mesh's log has it. */
+/**
+ * Returns the view of a VM that is changing sites and that no site reports, from the record of its move in the mesh's
+ * log.
+ */
 export function showArriving(context: Context, { isHere, move, site }: ArrivingVm): VmView {
   const { cpus, memoryMiB, labels } = agreedSpec(move)
   const { mesh } = context.agreement
@@ -106,7 +113,7 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
   }
 }
 
-/** As a copy of another site's log has it. */
+/** Returns the view of a VM from the local copy of another site's log. */
 export function showLastSeen(context: Context, site: string, vm: SiteVm, ageMs: number): VmView {
   const [{ host, id, name, wanted }, { cpus, memoryMiB, labels }] = [vm, agreedSpec(vm)]
   return {
@@ -124,13 +131,17 @@ export function showLastSeen(context: Context, site: string, vm: SiteVm, ageMs: 
     labels,
     createdAt: createdAt(id),
     hostState: hostState(context, host),
-    // A copy that has not heard from its site since this peer started does not know its age.
+    // The age is capped at this peer's uptime, because a log copy that has not heard from its site since the start does
+    // not know its age.
     ageMs: Math.round(Math.min(ageMs, context.ports.clock.nowMs() - context.startedMs)),
     stale: true,
   }
 }
 
-/** Looks up what all VMs share only once: a list may have thousands. */
+/**
+ * Returns a function that builds the view of a VM of this site. Data that VMs share is looked up only once, because a
+ * list may have thousands of VMs.
+ */
 export function vmViewer(context: Context): (vm: SiteVm) => VmView {
   const { agreement, config, vms } = context
   const agreed = agreement.site.freshness()
@@ -180,20 +191,26 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
   }
 }
 
-/** On its host a wish goes before the site's log. */
+/**
+ * Returns a VM's desired state. On the VM's host, a start or stop that was accepted without a majority (a wish) takes
+ * precedence over the site's log.
+ */
 export const wantedNow = ({ vms }: Context, vm: SiteVm): SiteVm['wanted'] =>
   (openWish(vms.grantOf(vm.id), vm) ?? vm).wanted
 
 const whyWished = ({ vms }: Context, vm: SiteVm): string =>
   openWish(vms.grantOf(vm.id), vm) === undefined ? '' : 'its site has not recorded this yet'
 
-/** Not where the guest has failed, sleeps, or is as an operator has asked during its move. */
+/**
+ * Returns whether a VM is down because of its move. That is not the case if the guest has failed, sleeps, or was paused
+ * or stopped by an operator during the move.
+ */
 function isDownForMove({ move, wanted, wantedMs = 0 }: SiteVm, state: VmView['state'], why: string): boolean {
   if (move === undefined || state === 'running' || state === 'failed' || isPauseOfGuest(why)) return false
   return !(state === 'stopped' && wanted === 'stopped' && wantedMs > (move.markedMs ?? Infinity))
 }
 
-/** Only its host knows the hours. */
+/** Describes a VM's move. The cutover window appears only on the VM's host, because only that host knows it. */
 function whyMoving(context: Context, { move }: SiteVm): string {
   if (move === undefined) return ''
   const window = context.jobs.get(move.m)?.window
@@ -228,7 +245,10 @@ function lookUp(context: Context, id: PeerId): Host {
   }
 }
 
-/** The VMs that another site reports, in its digest or in answer to `vm.page`. If both name a VM, the digest counts. */
+/**
+ * Returns the VMs that another site reports, in its digest or in answer to `vm.page`. If both list a VM, the digest
+ * wins.
+ */
 function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const { agreement, config, observation } = context
   const { moves, sites } = agreement.mesh.state
@@ -239,7 +259,7 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
     ...vm,
     why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
-    // A digest does not say it, and the mesh's log has each move between sites.
+    // A digest has no job ids, so the id comes from the mesh's log, which has every move between sites.
     job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),
     site,
     createdAt: createdAt(vm.id),
@@ -260,10 +280,10 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   return entries
 }
 
-/** What a digest does not say of a VM. */
+/** The defaults for the fields of a VM that a digest does not contain. */
 const UNREPORTED = { why: '', labels: {}, job: '', cpuSeconds: null, memoryBytes: null }
 
-/** Whether the VM's host is lost, or has lost the disks of which a standby has a copy. */
+/** Returns whether the VM's host is lost, or has lost the disks of which a standby has a copy. */
 export const isLostAtHost = (context: Context, vm: SiteVm): boolean =>
   isHostLost(context, vm.host) ||
   (vm.pair?.standby !== undefined && showVm(context, vm).lacksDisks !== undefined)

@@ -1,8 +1,8 @@
 /**
  * Cancels the move of a VM whose host is lost, for a forced failover or deletion.
  *
- * Invariant: the site's mark is cleared only after the mesh's log has committed the cancel. So the destination never takes the VM
- * afterwards, whatever a source that was only cut off still offers.
+ * Invariant: the site's log clears the VM's `move` field only after the mesh's log has committed the cancel. So the
+ * destination never takes the VM afterwards, whatever a source that was only cut off still offers.
  */
 import { TRANSITIONS } from '../../../protocols/features.ts'
 import { refuseIf } from '../../../protocols/outcome.ts'
@@ -17,26 +17,30 @@ import type { Context } from './context.ts'
 
 const WHY = 'its source is lost'
 
-/** Fails with MOVE_TAKEN if the destination was first. */
+/** Cancels a VM's move if its host is lost. Fails with MOVE_TAKEN if the destination has already taken the VM. */
 export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
   const { agreement, config } = context
   const { mesh, site } = agreement
   const { epoch, id, move } = vm
   if (!isHostLost(context, vm.host)) return
   if (move === undefined) yield* spawn(withdrawIntent(context, vm))
-  // The entry of the failover or the deletion itself ends a move to a host of this site.
+  // A move to a host of this site needs no cancel, because the log entry of the failover or deletion ends it.
   if (move === undefined || site.state.hosts[move.host] !== undefined) return
   refuseIf(site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS))
-  // Only the source knows in which generation it has offered the VM, so the cancels name none.
+  // Only the source knows in which generation it has offered the VM, so the cancel entries name no generation.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
   const isInSite = move.to === config.identity.site
   if (!isInSite) yield* proposeMesh(context, { kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) })
-  // A destination in this site has been removed. After a recovery it can never report whether it took the VM.
+  // A destination in this site must have been removed. After a recovery it can never report whether it took the VM, so
+  // the cancel is forced.
   const force = isInSite && isUnheard(site.state, move.host)
   yield* proposeSite(context, { kind: 'vm-move-cancel', ...terms, force, ...onlyIn(site, 0) })
 }
 
-/** An intent without a mark would refuse later moves. No offer precedes the mark, so the command need not wait for the mesh. */
+/**
+ * Cancels a move that is in the mesh's log but not yet in the site's log, because it would block later moves. The
+ * source makes no offer before the site's log has the move, so the caller need not wait for this cancel.
+ */
 function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
   const { mesh } = context.agreement
   const intent = mesh.state.moves[id]
@@ -45,7 +49,10 @@ function* withdrawIntent(context: Context, { host, id }: SiteVm): Routine {
   yield* proposeMesh(context, { kind: 'move-cancel', m, vm: id, epoch, why: WHY, ...onlyIn(mesh, 0) })
 }
 
-/** The VMs of this site whose host is lost, and whose newest reachable data is their synchronous copy on `standby`. */
+/**
+ * Returns the VMs of this site whose host is lost, and whose newest reachable data is their synchronous copy on
+ * `standby`.
+ */
 export const strandedAt = (context: Context, standby: PeerId): SiteVm[] =>
   heldBy(context.agreement.site.state, standby).copies.filter(
     ({ host, pair }) => pair?.copy !== undefined && isHostLost(context, host),

@@ -1,4 +1,7 @@
-/** `vm set --now`: the VM's host says beforehand whether its guest can get a change while it runs, and gives it to the guest afterwards. */
+/**
+ * Implements hot-plugging for `vm set --now`. Before the change is committed, the VM's host checks whether the running
+ * guest can get it. Afterwards the host applies the change to the guest.
+ */
 import { imagesOf } from '../../../protocols/disk-state.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
@@ -10,7 +13,10 @@ import { type Plugs, plugsFor } from '../../vm/plugging.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** For the grant to follow the log, and for a recovery point in progress. Less than a forwarded request waits. */
+/**
+ * The time to wait for the grant to catch up with the log, and for a recovery point in progress. It is shorter than the
+ * timeout of a forwarded request.
+ */
 const BUSY_MS = 60_000
 const AGAIN_MS = 250
 
@@ -44,7 +50,7 @@ function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ k
   )
   using _use = retention.use(...imagesOf(images))
   if (images.length > 0) yield* waitFor((done) => context.pull({ images }, () => {}, done))
-  // A download takes time, in which the guest may have started again or begun to move.
+  // The changes are computed again, because the guest may have restarted or begun to move during the download.
   const plugs = plugsOf(context, vm, spec, keys)
   if (plugs !== undefined) {
     if (vms.grantOf(vm)?.spec !== spec) refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set' })
@@ -53,7 +59,10 @@ function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ k
   return { keys: [...first.keys] }
 }
 
-/** Undefined for a guest that is off. @throws GodwitError with the reason why it cannot get the change now. */
+/**
+ * Returns the changes to hot-plug, or `undefined` for a guest that is off.
+ * @throws GodwitError with the reason why the running guest cannot get the change.
+ */
 function plugsOf(
   { moves, ports, vms }: Context,
   vm: VmId,

@@ -1,16 +1,17 @@
-/** Refuses a change of pool for which the pool lacks the room, before the guest is stopped for it. */
+/** Refuses to move a VM's disks to a pool that lacks the space, before the guest is stopped for that change. */
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context } from './context.ts'
 
-/** An operator waits for the host's answer. */
+/** The timeout for the host's answer, for which an operator waits. */
 const ANSWER_MS = 10_000
 
 /**
- * Runs on the VM's host. The log counts the sizes of disks, but only the host knows what else takes the room of a pool. It is no
- * reason to refuse that the next pool is away, because the VM then starts in its present pool, unless that one is away too.
+ * Fails if the new pool lacks the space for a VM's disks. Runs on the VM's host: the log counts the sizes of disks, but
+ * only the host knows what else fills a pool. An unavailable new pool is accepted, because the VM then starts in its
+ * current pool, unless that pool is unavailable too.
  */
 export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: string | undefined): Routine {
   const { checkPoolChange } = ports.drivers.disks
@@ -20,7 +21,10 @@ export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: s
   if (!checked.ok && (checked.failure.code === 'QUOTA' || cannotStay)) refuse(checked.failure)
 }
 
-/** A host that does not answer, or has an older version, is not a reason to refuse: `vm restart` asks again. */
+/**
+ * Asks the VM's host whether a pool has enough space. A host that does not answer or runs an older release causes no
+ * refusal, because `vm restart` checks again.
+ */
 export function* askForPoolRoom(context: Context, { host, id }: SiteVm, pool: string | undefined): Routine {
   const params = { name: id, ...(pool !== undefined && { pool }) }
   const answer = yield* attempt(ask(context, host, 'vm.pool-room', params, { timeoutMs: ANSWER_MS }))

@@ -1,9 +1,11 @@
 /**
- * `vm start` and `vm stop`: the wanted state is committed to the site's log, then the host is watched until it is reached. `vm restart`,
- * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum. During a move all are refused, unless it only waits.
- * Without a majority the VM's own host starts and stops it all the same: without-majority.ts.
+ * Handles the power commands of a VM. `vm start` and `vm stop` commit the desired state to the site's log, and then
+ * watch the host until the VM has reached that state. `vm restart`, `reset`, `pause` and `resume` concern only the
+ * guest, so they need no quorum. All these commands are refused during a move, unless the move is only waiting. Without
+ * a majority, the VM's own host still starts and stops the VM (without-majority.ts).
  *
- * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
+ * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded
+ * is DEFERRED.
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
@@ -30,9 +32,15 @@ import { tryToCatchUp } from '../../toolkit/logs.ts'
 type Wanted = SiteVm['wanted']
 
 const POLL_MS = 200
-/** For a host that is not connected to this peer, and whose reports may still come through others. */
+/**
+ * The time to wait for a host that is not connected to this peer, and whose reports may still arrive through other
+ * peers.
+ */
 const RELAYED_MS = 15_000
-/** A driver program that has failed is asked again within this time. */
+/**
+ * The time for which a workload's state may be `unknown` before the command fails. A failed driver program is retried
+ * within this time.
+ */
 const UNKNOWN_MS = 10_000
 
 export const VM_POWER = {
@@ -51,7 +59,7 @@ export const VM_POWER = {
     return yield* setWanted(context, vm, 'stopped', call.params.kill)
   },
 
-  /** A VM that is off is started. */
+  /** Restarts a guest, or starts the VM if it is off. */
   *'vm.restart'(context, call) {
     const vm = yield* atHost(context, call)
     yield* checkBar(context, vm)
@@ -62,7 +70,7 @@ export const VM_POWER = {
     return yield* setWanted(context, vm, 'running')
   },
 
-  /** A paused guest is also resumed: it would not boot otherwise. */
+  /** Resets a guest. A paused guest is also resumed, because it would not boot otherwise. */
   'vm.reset': (context, call) =>
     onGuest(context, call, 'reset', function* (vm) {
       yield* waitFor((done) => context.vms.power.reset(vm, done))
@@ -85,14 +93,20 @@ function* confirmedAtHost(context: Context, call: Call<{ name: string }>, wanted
   refuse({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted })
 }
 
-/** The bar may have been lifted a moment ago, at another peer. */
+/**
+ * Refuses to start a VM whose spec has the key `barred`. This peer catches up first, because the key may just have been
+ * removed at another peer.
+ */
 function* checkBar(context: Context, vm: SiteVm): Routine {
   if (specOf(vm).barred === undefined) return
   yield* tryToCatchUp(context, 'site')
   refuseIf(refusalToStart(vm.name, specOf(context.agreement.site.state.vms[vm.id] ?? vm)))
 }
 
-/** The sites are asked only if one has reported a twin, so that other starts wait for none of them. */
+/**
+ * Refuses to start a VM while its twin runs. Other sites are asked only if some site has reported a twin, so that
+ * ordinary starts do not wait for them.
+ */
 function* checkTwins(context: Context, vm: SiteVm): Routine {
   const hasTwin = reportedVms(context).some(({ id }) => id !== vm.id && isSameMachine(id, vm.id))
   if (hasTwin && wantedNow(context, vm) !== 'running') yield* checkNoTwinRuns(context, vm)
@@ -135,14 +149,20 @@ function* onGuest(
   }
 }
 
-/** Holds the VM's move back, if it has one, until the result is called. @throws GodwitError BUSY if the move does more than wait. */
+/**
+ * Holds back the VM's move, if it has one, until the returned function is called.
+ * @throws GodwitError BUSY if the move is doing more than waiting.
+ */
 function holdMove({ moves }: Context, vm: SiteVm, wanted?: Wanted): (() => void) | undefined {
   const move = moves.activeMove(vm.id)
   if (move === undefined) return undefined
   return moves.admit(move, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
 }
 
-/** On a host whose data folder was replaced: the operator confirms that the VM runs on no other host. */
+/**
+ * Records the operator's confirmation that the VM runs on no other host. A host whose data folder was replaced needs
+ * that confirmation to start the VM.
+ */
 function claim({ config, unconfirmedGrants, vms }: Context, vm: SiteVm): void {
   if (vm.host !== config.identity.peer) refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
   unconfirmedGrants.confirm(vm.id)
@@ -153,7 +173,8 @@ function* setWanted(context: Context, vm: SiteVm, wanted: Wanted, kill = false):
   const { moves, ports, powerCommands, vms } = context
   const move = moves.activeMove(vm.id)
   const cancelling = moves.cancelling(vm.id)
-  // The destination may have taken the VM, and its site cannot be told.
+  // The command is refused if the destination may have taken the VM, and the command could not be forwarded to its
+  // site.
   if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
     refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
   const releaseMove = cancelling === undefined ? holdMove(context, vm, wanted) : undefined

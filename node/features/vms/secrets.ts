@@ -1,4 +1,7 @@
-/** The sealed secrets in a VM's user data: `vm seal`, and whether the destination of a move can open them. */
+/**
+ * Manages the sealed secrets in a VM's user data: handles `vm seal`, and checks that the destination of a move can open
+ * them.
+ */
 import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -18,7 +21,7 @@ export const VM_SECRETS = {
   *'vm.seal'(context, call) {
     const vm = yield* atHost(context, call)
     refuseIf(context.agreement.site.lacks(FLEETS))
-    // The destination of a move may have fetched the user data already.
+    // Sealing is refused during a move, because the destination may already have fetched the user data.
     const move = context.moves.activeMove(vm.id)
     if (move !== undefined) refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
     return yield* addEnvelope(context, vm, call.params)

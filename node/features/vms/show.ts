@@ -1,4 +1,4 @@
-/** What operators ask about one VM. */
+/** Handles `vm show`, which returns the details of one VM. */
 import type { VmRecord } from '../../../protocols/vm-record.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { VmView } from '../../rpc/views.ts'
@@ -49,7 +49,7 @@ export const diskSizesOf = (vm: SiteVm): number[] =>
     ({ sizeMiB, slot, source }) => sizeMiB ?? Math.ceil(((source ?? vm.disks[slot])?.bytes ?? 0) / MIB),
   )
 
-/** A VM that has moved, and that no site reports yet. */
+/** Finds a VM that has moved, and that no site reports yet. */
 function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {
   const known = reportedVms(context)
   const reported = find('vm', name, known, context.config.identity.siteName)
@@ -64,7 +64,10 @@ function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpe
   return { vm, spec: withoutUserData(withoutDiskHistory(specOf(move))), ...networksOf(move) }
 }
 
-/** Its spec as operators see it. Renamed images have their present names, so that another VM can be created from it. */
+/**
+ * Returns a VM's spec as operators see it. Renamed images appear under their current names, so that another VM can be
+ * created from the spec.
+ */
 export function shownSpec(images: Readonly<Record<string, SiteImage>>, vm: SiteVm): VmSpec {
   const spec = namedSpecOf(vm)
   const disks = slotted(spec).map((disk) => {

@@ -1,4 +1,7 @@
-/** What a new or changed spec costs, where that may pass and so is no reason to refuse it. */
+/**
+ * Builds the warnings about a new or changed spec. They describe problems that may be temporary, and so are no reason
+ * to refuse the spec.
+ */
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
@@ -20,10 +23,13 @@ export const specWarnings = (context: Context, vm: Planned): string[] => [
   ...disarmedVms(context, vm),
 ]
 
-/** A peer that has a repository answers at once, unless the repository is slow. */
+/**
+ * The timeout for checking a backup repository. The peer that has the repository answers at once, unless the repository
+ * is slow.
+ */
 const REPOSITORY_MS = 3_000
 
-/** For a dry run: the protection that a new VM asks for, and would not get. */
+/** Returns the warnings of a dry run about protection that a new VM asks for but would not get. */
 export function* missingProtection(context: Context, vm: VmId, spec: VmSpec): Routine<string[]> {
   const { agreement } = context
   const { hosts, protect } = agreement.site.state

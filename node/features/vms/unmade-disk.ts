@@ -1,4 +1,4 @@
-/** The disk that a VM is still to get, and whose data its host cannot download. */
+/** Finds a disk that a VM has yet to get, and whose data its host cannot download. */
 import { printEpoch } from '../../../protocols/epoch.ts'
 import type { UnmadeDisk } from '../../rpc/operations/vms.ts'
 import type { VmView } from '../../rpc/views.ts'
@@ -15,7 +15,7 @@ export function findUnmadeDisk(
   vm: SiteVm,
   view: VmView,
 ): UnmadeDisk | undefined {
-  // A fleet has its own way back from an update whose images are missing.
+  // A VM in a fleet update is skipped, because the fleet rolls back an update whose images are missing.
   if (vm.deleting || vm.renewal !== undefined) return undefined
   const spec = specOf(vm)
   const missing = missingImageOf(view)
@@ -27,7 +27,8 @@ export function findUnmadeDisk(
     const isHostRemoved = host !== undefined && isRemoved(mesh.state, host)
     if (image === undefined || !(isHostRemoved || (missing && image.startsWith(missing)))) continue
     const found = { slot, image, isHostRemoved, ...(volume && { volume }) }
-    // A host makes the disks of the VM's record before it applies any change, so it needs those even after their removal.
+    // A host makes the disks in the VM's record before it applies any change, so it needs their images even after those
+    // disks were removed from the spec.
     if (image === vm.disks[slot]?.image) return { ...found, kind: isNew ? 'initial' : 'essential' }
     if (diskIn(spec, slot) === undefined) continue
     const isEssential = isImageOf(spec, disk) || (isContainer(spec) && media === 'cdrom')
@@ -36,6 +37,9 @@ export function findUnmadeDisk(
   return undefined
 }
 
-/** The start of the id of an image that the VM's host or standby has failed to download. Reasons are clipped. */
+/**
+ * Returns the id prefix of an image that the VM's host or standby has failed to download. It is parsed from the
+ * reason's text, which may be truncated.
+ */
 export const missingImageOf = ({ copy, why }: VmView): string | undefined =>
   /(?:no reachable peer has|does not have)[^;]* image ([\da-f]{8,})/.exec(`${why}; ${copy?.why ?? ''}`)?.[1]

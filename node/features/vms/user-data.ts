@@ -1,4 +1,7 @@
-/** What only the host of a VM has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), its UEFI variables and its TPM. */
+/**
+ * Serves the data that only a VM's host has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), its
+ * UEFI variables and its TPM.
+ */
 import { hash } from 'node:crypto'
 import type { VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'

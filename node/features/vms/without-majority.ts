@@ -1,6 +1,6 @@
 /**
- * What the power commands do on a host whose site has no majority: a held VM obeys a wish (node/reconcile/wishes.ts), and an armed one
- * waits until an operator forces it.
+ * Handles the power commands on a host whose site has no majority. A VM that this host holds obeys a start or stop that
+ * is stored only locally, called a wish (node/reconcile/wishes.ts). An armed VM waits until an operator forces it.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Code, Failure } from '../../../protocols/errors.ts'
@@ -13,7 +13,7 @@ import { proposeSite } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { Context } from './context.ts'
 
-/** Failures of a proposal that no leader has answered. */
+/** The failures that mean that no leader has answered a proposal. */
 const UNANSWERED = new Set<Code>([
   'NO_LEADER',
   'NO_QUORUM',
@@ -21,20 +21,21 @@ const UNANSWERED = new Set<Code>([
   'OUTCOME_UNKNOWN',
   'PEER_UNREACHABLE',
 ])
-/** With a majority a VM is disarmed sooner, also across an election. */
+/** The time to wait for an armed VM to be disarmed. With a majority that happens sooner, even across an election. */
 const DISARM_MS = 3_000
-/** Lifting a fence and dropping a standby copy take less. */
+/** The timeout for unfreezing a guest. Lifting its fence and dropping its standby copy take less. */
 const THAW_MS = 10_000
 
 type Want = Pick<Wish, 'kill' | 'wanted'>
 
-/** Commits the wanted state. If no leader answers, the VM's own host keeps it as a wish. */
+/** Commits a VM's desired state. If no leader answers, the VM's own host stores that state locally as a wish. */
 export function* recordWanted(
   context: Context,
   vm: SiteVm,
   want: Want & { readonly cancelling?: string },
 ): Routine {
-  // An earlier wish that is still to be reported would compete with this command by the clocks of two hosts.
+  // An earlier local start or stop that has not reached the log is replaced locally too. Otherwise the two commands
+  // would be ordered by the clocks of two different hosts.
   if (context.vms.grantOf(vm.id)?.wish !== undefined && mayWish(context, vm))
     return yield* wish(context, vm, want)
   const { agreement, ports } = context
@@ -64,7 +65,10 @@ export function* waitUntilReleased(context: Context, vm: SiteVm, force = false):
   if (!isThawed) refuse({ code: 'TIMEOUT', what: `the thaw of ${vm.name}`, afterMs: THAW_MS, next })
 }
 
-/** Only under the newest grant, and while no move, promise or lease may give the VM to another host. */
+/**
+ * Returns whether this host may start or stop a VM without a majority. It must hold the newest grant, and no move,
+ * promise or lease may be able to give the VM to another host.
+ */
 function mayWish(
   { agreement, config, moves, pairs, unconfirmedGrants, vms }: Context,
   { id }: SiteVm,

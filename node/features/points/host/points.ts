@@ -1,11 +1,15 @@
 /**
- * The recovery points of this peer (protocols/points.ts), and what it does for them without being asked.
+ * Combines the parts that manage this peer's recovery points (protocols/points.ts) in the background.
  *
- *     holdings.ts   which points it holds          schedule.ts   when it makes one
- *     capturer.ts   how it makes one               expiry.ts     when it deletes one
- *     replica-sender.ts, replica-receiver.ts   how one gets to another peer
- *     resolver.ts   how one with deltas gets the images of its disks
- *     kept-points.ts   of disks that were set aside   following.ts   where snapshots go after a move
+ *     holdings.ts           stores the points that this peer holds
+ *     schedule.ts           decides when to make a point
+ *     capturer.ts           makes a point
+ *     expiry.ts             decides when to delete a point
+ *     replica-sender.ts     offers points to other peers
+ *     replica-receiver.ts   downloads the points that other peers offer
+ *     resolver.ts           computes the disk images of a point that has deltas
+ *     kept-points.ts        makes points of disks that were set aside
+ *     following.ts          transfers snapshots to a VM's new host after a move
  */
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
@@ -60,7 +64,7 @@ type Ports = Omit<CapturerPorts, 'forReplicas' | 'mayUseDeltas' | 'revisionOf' |
     readonly discard: (images: readonly ImageId[]) => void
   }
 
-/** VMs whose points are looked at in one turn, and deleted with one fsync. */
+/** The number of VMs whose expired points are found in one turn of the event loop, and deleted with one fsync. */
 const EXPIRING_AT_ONCE = 8
 
 export const POINT_EXPIRY: Loop<{ points: Points; vms: Vms }> = {
@@ -113,7 +117,10 @@ export class Points {
     this.sender.stop()
   }
 
-  /** What operators see of the protection of a VM of this host. Without new points its replicas are late too, so that cause goes first. */
+  /**
+   * Returns the protection status of a VM of this host, for operators. A failure to make points takes precedence,
+   * because it makes the replicas late too.
+   */
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
     const why = failure && shortened(describeFailure(failure), UNPROTECTED_WHY_MAX)
@@ -123,7 +130,10 @@ export class Points {
     }
   }
 
-  /** The VM's own rule, also an empty one, or else as much of that of its site as its runtime allows. */
+  /**
+   * Returns a VM's protection rule: its own rule, even if that is empty, or else its site's rule. Parts that the VM's
+   * runtime does not support are left out.
+   */
   ruleOf(vm: Pick<Grant, 'spec'>): Protection {
     if (limitOf(specOf(vm), 'recovery point') !== undefined) return {}
     const rule = specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
@@ -132,7 +142,7 @@ export class Points {
     return { ...rest, ...(remoteRpo !== undefined && { rpo: remoteRpo }) }
   }
 
-  /** The peers that may get replicas of the VM. */
+  /** Returns the peers that may get replicas of the VM. */
   #holdersOf(vm: VmId): PeerId[] {
     const { agreement, self, site, vms } = this.#ports
     const grant = vms.grantOf(vm)
@@ -164,7 +174,10 @@ export class Points {
     yield* waitFor((done) => holdings.rewrite(vm, withoutOldStep, done))
   }
 
-  /** Deletes the automatic points that only take room. @param force Also those that may be in use, or be the last copy of their data. */
+  /**
+   * Deletes the automatic points that are of no further use.
+   * @param force Whether to also delete automatic points that may be in use, or may be the last copy of their data.
+   */
   *deleteSpare(force: boolean): Routine {
     for (const vm of this.holdings.vms()) {
       const points = this.#spareOf(vm, force).map(({ point }) => point)
@@ -172,7 +185,7 @@ export class Points {
     }
   }
 
-  /** Returns the images that no point has after `deleteSpare`, each with the name of its VM. */
+  /** Returns the images that no point would use after `deleteSpare`, each with the name of its VM. */
   spareImages(force: boolean): Map<ImageId, string> {
     const spare = new Set(this.holdings.vms().flatMap((vm) => this.#spareOf(vm, force)))
     const images = new Map(
@@ -193,7 +206,10 @@ export class Points {
     return vms.hasGrantedDisks(vm) ? held.filter((each) => isSpare(each, uptimeMs)) : []
   }
 
-  /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */
+  /**
+   * Returns whether a VM was deleted in the normal way. A VM that was deleted without its host has a name in its
+   * tombstone. It does not count, so that its points stay like its disks.
+   */
   isDeleted(vm: VmId): boolean {
     const { tombstones = [] } = this.#ports.agreement.site.state
     return tombstones.some((each) => each.vm === vm && each.name === undefined)

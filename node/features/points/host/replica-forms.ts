@@ -1,4 +1,7 @@
-/** The forms in which a host offers a point that has deltas: as its own step, as several steps joined into one, or with its images. */
+/**
+ * Builds the forms in which a host offers a point that has deltas: as the deltas since the previous point (a step), as
+ * several steps joined into one, or as full images.
+ */
 import assert from 'node:assert/strict'
 import type { DiskImage } from '../../../../protocols/disk-state.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
@@ -18,7 +21,10 @@ type Sources = Pick<CapturerPorts, 'discard' | 'drivers' | 'use'> & {
   readonly resolver: Resolver
 }
 
-/** The disks of the offered point name the deltas of the step, also if this host has resolved the point. */
+/**
+ * Returns a point in the form of a step. Its disks name the step's deltas, even if this host has already resolved the
+ * point.
+ */
 export function asStep(point: Point, step: Step | undefined): Form {
   assert(step !== undefined || point.chains === undefined, 'a point with chains has a step')
   const disks = point.disks.map((disk, slot) => ({
@@ -29,10 +35,10 @@ export function asStep(point: Point, step: Step | undefined): Form {
 }
 
 /**
- * Returns the form for a holder that has an earlier point than the one before. A block that was written in several of the skipped points
- * is sent only once.
+ * Returns the form of a point for a holder that has missed the previous point. A block that was written in several of
+ * the missed points is sent only once.
  *
- * @param fromId The point that the holder has; undefined if it needs the images.
+ * @param fromId The id of the point that the holder has, or `undefined` if the holder needs full images.
  * @param kept Keeps the images of the form until it is disposed of.
  */
 export function* formFrom(

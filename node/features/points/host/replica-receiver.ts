@@ -1,12 +1,13 @@
 /**
- * The holder's half of replication: it downloads the points that hosts offer, and stores them as replicas.
+ * Implements the holder's half of replication: it downloads the points that hosts offer, and stores them as replicas.
  *
  *   offer ─▶ check ─▶ download, as a move does ─▶ extend the life of the newest replica ─▶ sync the record ─▶ answer `stored`
  *
- * An offer may have a step with deltas in place of images (delta-chains.ts). If that does not begin at a replica that is whole, the answer
- * says which step this peer needs.
+ * An offer may have a step with deltas in place of images (delta-chains.ts). If the step does not begin at a complete
+ * replica, the answer says which step this peer needs.
  *
- * Invariant: the VM's site is not trusted with the past. No offer changes a stored point or shortens its life.
+ * Invariant: the VM's site is not trusted with points that are already stored. No offer changes a stored point or
+ * shortens its life.
  */
 import { imagesOf } from '../../../../protocols/disk-state.ts'
 import { compareEpochs, compareHomes, printEpoch } from '../../../../protocols/epoch.ts'
@@ -43,30 +44,39 @@ export type ReceiverPorts = Pick<
 }
 
 type Offer = Params<'replica.offer'>
-/** Runs between the download and the record. */
+/** A check that runs after the download and before the point's record is written. */
 type Check = () => Routine
-/** One that has failed stays until an offer has got its failure. */
+/**
+ * The download of one replica. A failed download is kept until the host repeats its offer, so that the host receives
+ * the error.
+ */
 type Arrival = {
   readonly point: Point
   readonly cancellation: AbortController
   readonly work: Branch<boolean>
 }
 
-/** Stands for "for ever" in a record. */
+/** The value that stands for an unlimited lifetime in a record. */
 const KEEP_MS_MAX = 2 ** 50
-/** Of one VM. Further images of unfinished downloads stay until `image prune`. */
+/** The most images of unfinished downloads that are tracked for one VM. Further images stay until `image prune`. */
 const ABANDONED_MAX = 64
-/** A download of a delta does not show that the disk has lost earlier chunks, so they are looked up this often. */
+/**
+ * The interval at which the chunks of the newest replica are looked up. Downloading a delta would not reveal that the
+ * disk has lost earlier chunks.
+ */
 const CHECK_MS = 15 * 60_000
 
 export class ReplicaReceiver {
   readonly #ports: ReceiverPorts
   readonly #holdings: Holdings
   readonly #arrivals = new Map<VmId, Arrival>()
-  /** Images of unfinished downloads. The next point has most of their chunks, so they stay until it is stored. */
+  /**
+   * The images of each VM's unfinished downloads. The next point shares most of their chunks, so they are kept until
+   * that point is stored.
+   */
   readonly #abandoned = new Map<VmId, ImageId[]>()
   readonly #resolver: Resolver
-  /** This map tells for each VM when the chunks of its newest replica were last looked up, by `uptimeMs`. */
+  /** The time at which the chunks of each VM's newest replica were last looked up, on the clock of `uptimeMs`. */
   readonly #checkedMs = new Map<VmId, number>()
 
   constructor(ports: ReceiverPorts, holdings: Holdings, resolver: Resolver) {
@@ -75,7 +85,10 @@ export class ReplicaReceiver {
     this.#holdings = holdings
   }
 
-  /** Returns whether the point is stored, after REPLICA_ANSWER_MS at the latest. The host repeats its offer until it is. */
+  /**
+   * Downloads an offered point, and answers within REPLICA_ANSWER_MS whether it is stored. The host repeats its offer
+   * until the point is stored.
+   */
   *offer(offer: Offer, check: Check): Routine<Answer<'replica.offer'>> {
     const { point, step, vm } = offer
     const held = this.#holdings.of(vm).find((each) => each.point.id === point.id)
@@ -83,13 +96,15 @@ export class ReplicaReceiver {
     refuseIf(held === undefined ? this.#refusal(offer) : invalid('a point of another peer'))
     const known = this.#arrivals.get(vm)
     if (known?.point.id !== point.id && known !== undefined && isRunning(known)) {
-      // The next offer finds it ended, so two points of a VM are never stored at once.
+      // The earlier download is cancelled, and only the next offer starts the new one. So two points of a VM are never
+      // stored at once.
       known.cancellation.abort()
       return { isStored: false }
     }
     if (known?.point.id !== point.id && step !== undefined) {
       const from = this.#continuable(offer)?.id
-      // After a download that has broken off this peer asks for images. Their download resumes, and that of joined deltas would begin again.
+      // After an interrupted download this peer asks for full images. A download of images can resume, whereas a
+      // download of joined deltas would start from the beginning.
       const mayJoin = from !== undefined && !this.#abandoned.has(vm)
       if (from !== step.after) return { isStored: false, refusesStep: mayJoin ? { from } : {} }
     }
@@ -100,7 +115,7 @@ export class ReplicaReceiver {
     return must(outcome) ? { isStored: true } : { isStored: false, refusesStep: {} }
   }
 
-  /** The newest replica, if the step of this offer could begin there. */
+  /** Returns the newest replica, if the offered deltas could be applied on top of it. */
   #continuable({ point, step, vm }: Offer): Point | undefined {
     const { isDamaged, mayUseDeltas } = this.#ports
     const before = this.#replicasOf(vm).at(-1)?.point
@@ -110,7 +125,7 @@ export class ReplicaReceiver {
     return fits && hasRoomForStep(before) && !imagesIn(before).some(isDamaged) ? before : undefined
   }
 
-  /** A refusal for a log that is behind on this peer ends when it has caught up. */
+  /** Returns why an offer is refused. A refusal that is caused by this peer's stale log ends once the log has caught up. */
   #refusal({ point, step, vm }: Offer): Failure | undefined {
     const { mesh, site } = this.#ports.agreement
     if (point.vm !== vm || point.snapshot !== undefined) return invalid('a scheduled point of that VM')
@@ -191,7 +206,10 @@ export class ReplicaReceiver {
     return true
   }
 
-  /** The newest point here. It is resolved if the offer has an image where it has deltas, so that only the differences are downloaded. */
+  /**
+   * Returns the VM's newest point on this peer. That point is resolved first if it has deltas for a disk that is
+   * offered as an image, so that only the differences are downloaded.
+   */
   *#earlierPoint({ step, vm }: Offer): Routine<Point | undefined> {
     const newest = this.#holdings.of(vm).at(-1)?.point
     const hasDelta = (slot: number): boolean => step?.deltas.some((each) => each.slot === slot) === true
@@ -204,7 +222,7 @@ export class ReplicaReceiver {
     const deltas = deltasOf(this.#ports.drivers.disks)
     for (const delta of step.deltas)
       yield* waitFor((done) => deltas.accept(delta, point.disks[delta.slot]?.bytes ?? 0, done))
-    // The replica may have been resolved meanwhile.
+    // The previous replica is looked up again, because it may have been resolved meanwhile.
     const chains = chainsAfter(this.#holdings.find(before)?.point ?? before, point.disks, step)
     using _use = this.#ports.use(...imagesOf(chains.flat()))
     yield* this.#store({ ...offer, point: { ...point, chains } })

@@ -1,7 +1,8 @@
 /**
- * The host's half of replication: it offers the newest scheduled point of each VM to the holders that its rule names, and knows which
- * point is safe there. It needs no quorum. Points that were made during a transfer or a cut are skipped, so there is no backlog. A point with a step
- * is offered as that step first, and then in the form that the holder asks for (replica-forms.ts).
+ * Implements the host's half of replication: it offers the newest scheduled point of each VM to the holders that its
+ * rule names, and knows which point is safe there. It needs no quorum. Points that were made during a transfer or an
+ * outage are skipped, so there is no backlog. A point with a step is offered as that step first, and then in the form
+ * that the holder asks for (replica-forms.ts).
  *
  * Invariant: a point counts as safe only after its holder has answered that it is synced.
  */
@@ -46,20 +47,23 @@ export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
   readonly rpc: Pick<Rpc, 'call'>
   readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly vms: Pick<Vms, 'grants'>
-  /** The name of the site for whose budget bulk data to that peer has to wait. */
+  /** Returns the name of the site whose used-up traffic budget blocks bulk data to a peer, if there is one. */
   readonly spentOn: (peer: PeerId) => string | undefined
   ruleOf(grant: Grant): Protection
   readonly discard: (images: readonly ImageId[]) => void
 }
 
-/** That a holder has a point. It is on disk, so that a host that restarts while it is cut off still knows the age. */
+/**
+ * The record that a holder has stored a point. It is kept on disk, so that a host that restarts while it is cut off
+ * still knows the replica's age.
+ */
 const receiptShape = record({
   vm: vmId,
   target: text(256),
   holder: peerId,
   point: ulid,
   atMs: integer(0, 2 ** 48),
-  /** By `uptimeMs`. */
+  /** The time at which the point was made, on the clock of `uptimeMs`. */
   madeMs: integer(0, 2 ** 52),
   images: text(2_048, 0),
   wasOff: boolean,
@@ -67,38 +71,50 @@ const receiptShape = record({
 type Receipt = Of<typeof receiptShape>
 const receiptRecord = codec('replica receipt', receiptShape)
 
-/** One VM and one entry of its `replicas`. Times are by `uptimeMs`. */
+/** The replication of one VM to one target in its rule's `replicas`. All times are on the clock of `uptimeMs`. */
 type Stream = {
   readonly vm: VmId
   readonly target: string
   receipt: Receipt | undefined
   holder: PeerId | undefined
   isSending: boolean
-  /** The point that was resolved for the holder, until the holder has stored one. */
+  /** The point that was resolved into images for the holder. The field is cleared once the holder has stored any point. */
   resolved?: { readonly id: string; readonly atMs: number } | undefined
   notBeforeMs: number
-  /** When the holder last said that it has the point of the receipt. */
+  /** The time at which the holder last confirmed that it has the point of the receipt. */
   confirmedMs: number
-  /** When the VM last had nothing that the holder lacks, or else when replication began. */
+  /** The last time at which the holder had all data of the VM, or else the time at which replication began. */
   completeMs: number | undefined
   failures: number
-  /** `sinceMs` is Infinity while the failure is not the holder's. */
+  /** The current failure. `sinceMs` is Infinity if the holder is not to blame for it. */
   failure: { readonly why: string; readonly sinceMs: number } | undefined
-  /** No peer of the mesh fits the target, so waiting for the rpo would only delay the news. */
+  /**
+   * Whether no peer of the mesh matches the target. The replica then counts as late at once, because waiting for the
+   * rpo would only delay the warning.
+   */
   lacksHolder: boolean
   isLate: boolean
 }
 
 const [RETRY_MS_MIN, RETRY_MS_MAX] = [1_000, 10_000]
-/** Between an answer that the point is not stored yet, and the next offer. */
+/** The pause before the next offer after the holder has answered that the point is not stored yet. */
 const AGAIN_MS = 100
-/** Of a VM that is off: the holder may have lost its replica. */
+/**
+ * The interval at which an unchanged point, such as that of a stopped VM, is offered again in case the holder has lost
+ * its replica.
+ */
 const CONFIRM_MS = 60_000
-/** After this another peer of the site takes over. It may need all data again, so a reboot of the holder is waited for. */
+/**
+ * The time of failures after which another peer of the site becomes the holder. The new holder may need all data again,
+ * so the time allows for a reboot of the old holder.
+ */
 const CHANGE_HOLDER_MS = 10 * 60_000
-/** A resolved point is offered again for this long. After a longer break the newest point is worth hashing. */
+/**
+ * The time for which a resolved point is offered again. After a longer interruption, it is worth resolving the newest
+ * point instead.
+ */
 const UNFINISHED_MS = 5 * 60_000
-/** The offer and its answer may queue behind the data on a slow link. */
+/** The timeout of an offer. The offer and its answer may queue behind bulk data on a slow link. */
 const OFFER_MS = REPLICA_ANSWER_MS + 10_000
 
 export class ReplicaSender {
@@ -108,7 +124,7 @@ export class ReplicaSender {
   readonly #resolver: Resolver
   readonly #runner: Runner
   readonly #streams = new Map<VmId, Stream[]>()
-  /** Read at the start, until their streams exist. */
+  /** The receipts that were loaded at startup and have no `Stream` yet. */
   #recovered: Receipt[]
 
   constructor(
@@ -129,12 +145,13 @@ export class ReplicaSender {
     this.#runner.stop()
   }
 
-  /** Called each second. */
+  /** Starts the offers that are due, and checks which replicas are late. It is called every second. */
   update(): void {
     const grants = this.#ports.vms.grants().filter(({ deleting }) => !deleting)
     const here = new Set(grants.map(({ vm }) => vm))
     for (const vm of this.#streams.keys()) if (!here.has(vm)) this.#follow(vm, [])
-    // Those of VMs that are here wait for the site's rule, which is unknown until its log is applied.
+    // The receipts of this host's VMs are kept. They may belong to the site's rule, which is unknown until the site's
+    // log is applied.
     for (const { target, vm } of this.#recovered) if (!here.has(vm)) this.#forget(vm, target)
     this.#recovered = this.#recovered.filter(({ vm }) => here.has(vm))
     for (const grant of grants) {
@@ -156,7 +173,10 @@ export class ReplicaSender {
     }
   }
 
-  /** Of a point that both this host and a holder have: that host, or a peer of that site if it is another one. */
+  /**
+   * Returns the disks of a point that both this host and the destination of a move have. For a move to another site, a
+   * holder anywhere in that site counts.
+   */
   sharedDisks(vm: VmId, to: { readonly site: string; readonly host: PeerId }): DiskState | undefined {
     const { agreement, site } = this.#ports
     const isThere = (holder: PeerId): boolean =>
@@ -184,7 +204,8 @@ export class ReplicaSender {
   #open(vm: VmId, target: string): Stream {
     const receipt = this.#recovered.find((each) => each.vm === vm && each.target === target)
     this.#recovered = this.#recovered.filter((each) => each !== receipt)
-    // Of a VM that is still off, the next point shows whether it has changed.
+    // A VM that was off at its last point counts as fully replicated for now. Its next point shows whether it has
+    // changed.
     const isOpen = receipt === undefined || receipt.wasOff
     return {
       vm,
@@ -224,7 +245,7 @@ export class ReplicaSender {
     const spent = this.#ports.spentOn(holder)
     if (spent !== undefined) return this.#fail(stream, { code: 'BUDGET_SPENT', site: spent })
     stream.isSending = true
-    // The point may expire here during a long transfer.
+    // The images are held, because the point may expire on this host during a long transfer.
     const images = imagesIn(newest.point)
     const use = this.#ports.use(...images)
     this.#runner.run(this.#offer(stream, holder, newest, rule), () => {
@@ -234,7 +255,10 @@ export class ReplicaSender {
     })
   }
 
-  /** A point that was resolved for the holder is offered again after a break. A link that flaps would otherwise be up only while the next one is hashed. */
+  /**
+   * Returns the point that was resolved for the holder and should be offered again after an interruption. Otherwise a
+   * flapping link might be up only while the next point is being resolved.
+   */
   #unfinished({ resolved, vm }: Stream, { epoch }: Grant): Holding | undefined {
     if (resolved === undefined) return undefined
     const holding = this.#holdings.find({ id: resolved.id, vm })
@@ -247,7 +271,10 @@ export class ReplicaSender {
     return site.state.hosts[peer] ? isResting(site.state, peer) : mesh.state.peers[peer]?.sleep !== undefined
   }
 
-  /** The holder's site may not know the rule. A sleep that has only begun is refused by this. */
+  /**
+   * Wakes a sleeping holder, whose site may not know that a rule needs it. This also stops a sleep that has only just
+   * begun.
+   */
   #wake(stream: Stream, holder: PeerId, vm: string): void {
     const { rpc, self } = this.#ports
     stream.holder = holder
@@ -261,7 +288,10 @@ export class ReplicaSender {
     )
   }
 
-  /** A holder that has no point yet is passed over at its first failure. */
+  /**
+   * Chooses the holder for the next offer. A failing holder is replaced after CHANGE_HOLDER_MS, or at its first failure
+   * if it has no point yet.
+   */
   #holderOf({ failure, holder = '', receipt }: Stream, peers: readonly PeerId[]): PeerId {
     const at = peers.indexOf(holder)
     const patienceMs = receipt?.holder === holder ? CHANGE_HOLDER_MS : 0
@@ -313,7 +343,7 @@ export class ReplicaSender {
     const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
     if (stream.receipt === undefined) stream.completeMs = undefined
     stream.receipt = { vm, target, holder, ...made, images: contentName(point) }
-    // If it is lost, the replica only seems older than it is.
+    // The receipt is not synced. If it is lost, the replica only seems older than it is.
     const value = receiptRecord.encode(stream.receipt)
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
   }
@@ -323,21 +353,23 @@ export class ReplicaSender {
     const nowMs = this.#holdings.uptimeMs()
     const name = uniqueName(this.#ports.agreement.mesh.state, at ?? '') ?? stream.target
     const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
-    // A budget or a fault of this host is no reason for another holder, which would need all data again.
+    // A used-up budget or a fault of this host is no reason to change the holder, because a new holder would need all
+    // data again.
     const isHolderBlameless = failure.code === 'BUDGET_SPENT' || at !== stream.holder
     const sinceMs = isHolderBlameless ? Infinity : Math.min(nowMs, stream.failure?.sinceMs ?? nowMs)
     stream.failure = { why, sinceMs }
     stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
   }
 
-  /** Late is a replica that lacks what the VM may have written more than the rpo ago. */
+  /** Updates whether a replica is late. It is late if it lacks data that the VM may have written more than the rpo ago. */
   #judge(stream: Stream, grant: Grant, rule: Protection): void {
     const { clock, events } = this.#ports
     const { receipt, target, vm } = stream
     const nowMs = this.#holdings.uptimeMs()
     const newest = this.#schedule.isUnchanged(vm) ? this.#newest(grant) : undefined
     if (newest !== undefined && contentName(newest.point) === receipt?.images) stream.completeMs = nowMs
-    // By both clocks: the wall clock may have been set back, and the other does not count while this peer is off.
+    // The larger age of both clocks counts. The wall clock may have been set back, and the uptime does not advance
+    // while this peer is off.
     const ageMs = receipt ? Math.max(clock.wallMs() - receipt.atMs, nowMs - receipt.madeMs) : Infinity
     const isLate =
       stream.lacksHolder || Math.min(ageMs, nowMs - (stream.completeMs ?? -Infinity)) > rpoMsOf(rule)
@@ -357,7 +389,7 @@ export class ReplicaSender {
   }
 }
 
-/** Failures whose own text would name the holder by its id, or not at all. */
+/** The texts for failures whose standard text would name the holder by its id, or not at all. */
 const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
   PEER_UNREACHABLE: (holder) => `${holder} does not answer`,
   TIMEOUT: (holder) => `${holder} does not answer`,

@@ -1,10 +1,11 @@
 /**
- * Resolves points that have deltas: it computes the images of their disks, when somebody needs them or delta-chains.ts says so.
+ * Resolves points that have deltas: it computes the images of their disks, when a caller needs them or delta-chains.ts
+ * finds a point due.
  *
  *   point with chains ──hash the chunks that its deltas touch──▶ images ──sync the records──▶ the point has them, and later chains begin there
  *
- * Invariant: an image with damaged blocks is handed out, because an export can save the rest of it, but it is not recorded. The chain
- * stays, and gives the right image once other peers have supplied its chunks.
+ * Invariant: an image with damaged blocks is handed out, because an export can save the rest of it, but it is not
+ * recorded. The chain stays, and gives the right image once other peers have supplied its chunks.
  */
 import type { DiskImage, DiskState } from '../../../../protocols/disk-state.ts'
 import type { VmId } from '../../../../protocols/ids.ts'
@@ -19,17 +20,20 @@ import { type Holdings, imagesIn } from './holdings.ts'
 
 type Ports = Pick<CapturerPorts, 'clock' | 'discard' | 'drivers' | 'isDamaged' | 'manifests' | 'use'>
 
-/** `point` has the images of its disks. `isDamaged`: this peer has lost blocks of them. */
+/** A point with the full images of its disks. `isDamaged` is true if this peer has lost blocks of those images. */
 export type ResolvedPoint = { readonly point: Point; readonly isDamaged: boolean }
 
-/** Work begins while fewer points than this are being resolved, each with tens of MiB. So moves and the background leave a takeover its turn. */
+/**
+ * The concurrency limit for each priority. Resolving a point takes tens of MiB. The lower limits for moves and
+ * background work leave a slot for a takeover.
+ */
 const AT_ONCE = { urgent: 3, move: 2, background: 1 }
 type Priority = keyof typeof AT_ONCE
 const TURN_MS = 250
 const WAIT_MS = 60_000
-/** The background leaves a point alone for this long after it has failed, or has turned out damaged. */
+/** The time for which background work skips a point that has failed to resolve or has turned out to be damaged. */
 const RETRY_MS = 300_000
-/** An image that no point has recorded stays this long for whoever has asked for it. */
+/** The time for which an image that no point has recorded is kept for the caller that has asked for it. */
 const UNRECORDED_MS = 3_600_000
 
 export const POINT_RESOLVING: Loop<{ points: { holdings: Holdings; resolver: Resolver } }> = {
@@ -44,11 +48,14 @@ export const POINT_RESOLVING: Loop<{ points: { holdings: Holdings; resolver: Res
 export class Resolver {
   readonly #ports: Ports
   readonly #holdings: Holdings
-  /** This map has the work in progress, by the id of its point. */
+  /** The work in progress, keyed by the id of its point. */
   readonly #running = new Map<string, Branch<ResolvedPoint>>()
   /** The ids of the points that have failed within RETRY_MS. */
   readonly #failed = new Set<string>()
-  /** The work in progress may give way to guests, because nobody has asked for a point since `resolveDue` began it. */
+  /**
+   * Whether the work in progress may yield to guests, because no caller has asked for a point since `resolveDue`
+   * started it.
+   */
   #isUnasked = false
 
   constructor(ports: Ports, holdings: Holdings) {
@@ -64,7 +71,10 @@ export class Resolver {
     }
   }
 
-  /** Returns undefined if the point is not resolved in time. The work goes on, and a further call waits for it. */
+  /**
+   * Resolves a point, or returns `undefined` if that takes longer than `limitMs`. The work continues, and a further
+   * call waits for it.
+   */
   *resolveWithin(
     asked: Point,
     limitMs: number,
@@ -90,7 +100,10 @@ export class Resolver {
     return resolved.ok ? resolved.value.point : point
   }
 
-  /** Resolves at most one point, because that shortens the chains of later points. */
+  /**
+   * Resolves the VM's oldest due point. One point per call is enough, because resolving it shortens the chains of later
+   * points.
+   */
   *resolveDue(vm: VmId): Routine {
     const due = dueToResolve(this.#holdings.of(vm), this.#holdings.uptimeMs())
     const point = due.find((each) => this.#isPromising(each))

@@ -1,6 +1,6 @@
 /**
- * Makes the points that the rules of this host's VMs ask for. It needs no quorum: the rule is in the VM's grant, or in this peer's copy of the
- * site's state. A failure pauses the points of a VM for a while, and never its guest.
+ * Makes the points that the rules of this host's VMs ask for. It needs no quorum: the rule is in the VM's grant, or in
+ * this peer's copy of the site's state. A failure pauses the points of a VM for a while, but never pauses its guest.
  */
 import type { Clock } from '../../../../protocols/clock.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
@@ -26,32 +26,41 @@ type Ports = {
 }
 
 type Turn = {
-  /** Not before this, whatever the rule says. */
+  /** The earliest time of the next point, whatever the rule says. */
   notBeforeMs: number
-  /** When the capture of its newest scheduled point began, by `uptimeMs`. */
+  /** The time at which the capture of the VM's newest scheduled point began, on the clock of `uptimeMs`. */
   lastMs: number | undefined
   failures: number
   failure: Failure | undefined
-  /** Its newest point was made while it was off, and it has been off since. */
+  /** Whether the VM's newest point was made while the VM was off, and the VM has been off since. */
   isUnchanged: boolean
-  /** As `copiesOf` was at the last look. */
+  /** The value of `vms.copiesOf` at the last update. A change means that the stopped VM's disks may have changed. */
   copies?: number
 }
 
-/** `isFirst`: the VM has no scheduled point here, so all that it has written is read. */
+/**
+ * The work of making one point. `isFirst` is true if the VM has no scheduled point on this host, so that everything it
+ * has written must be read.
+ */
 type Capture = { readonly isFirst: boolean; run(): Routine }
 
 const TICK_MS = 1_000
-/** Captures at once. Each takes 16 MiB. One counts as `young` for YOUNG_MS, so large captures hold up no small one. */
+/**
+ * The limits for parallel captures, each of which takes 16 MiB. A capture counts against `young` only for its first
+ * YOUNG_MS, so that large captures do not block small ones.
+ */
 const AT_ONCE = { young: 2, first: 4, all: 8 }
 const YOUNG_MS = 3_000
-/** After a point. A move asks for the disks once a second. */
+/** The minimum pause after a point. It gives a move, which asks for the disks once a second, a chance to get them. */
 const GAP_MS = 2_000
 const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
-/** Stands for "for ever" in a record. */
+/** The value that stands for an unlimited lifetime in a record. */
 const KEEP_MS_MAX = 2 ** 50
 
-/** The pass with the empty key reads all rules, which is too slow for `due`. Each VM that it chooses gets a pass of its own. */
+/**
+ * The loop that makes scheduled points. The pass with the empty key reads all rules, which is too slow for `due`. Each
+ * VM that this pass chooses then gets a pass of its own.
+ */
 export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { update(): void } }; vms: Vms }> =
   {
     name: 'point-schedule',
@@ -73,7 +82,7 @@ export const POINT_SCHEDULE: Loop<{ points: { schedule: Schedule; sender: { upda
 export class Schedule {
   /** The VMs whose point is being made, each with its work. */
   readonly running = new Map<VmId, Capture & { readonly beganMs: number }>()
-  /** The VM that has waited longest comes first. */
+  /** The captures that are due. The VM that has waited longest comes first. */
   #due = new Map<VmId, Capture>()
   readonly #ports: Ports
   readonly #holdings: Holdings
@@ -86,12 +95,12 @@ export class Schedule {
     this.#capturer = capturer
   }
 
-  /** Why the last scheduled point of a VM was not made; undefined if it was. */
+  /** Returns why the last scheduled point of a VM has failed, or `undefined` if it has succeeded. */
   failureOf(vm: VmId): Failure | undefined {
     return this.#turns.get(vm)?.failure
   }
 
-  /** Whether the VM has been off since its newest scheduled point. */
+  /** Returns whether the VM has been off since its newest scheduled point. */
   isUnchanged(vm: VmId): boolean {
     return this.#turns.get(vm)?.isUnchanged === true
   }
@@ -174,7 +183,8 @@ export class Schedule {
     const known = this.#turns.get(vm)
     if (known !== undefined) return known
     const newest = this.#newest(vm)
-    // The time for which this peer was off counts here: at worst a point is made early.
+    // The age uses the wall clock, so that it includes the time for which this peer was off. At worst a point is made
+    // early.
     const ageMs = newest && this.#ports.clock.wallMs() - newest.point.atMs
     const lastMs = newest && Math.min(newest.storedMs, this.#holdings.uptimeMs() - (ageMs ?? 0))
     const turn = { notBeforeMs: 0, lastMs, failures: 0, failure: undefined, isUnchanged: false }

@@ -1,64 +1,74 @@
 /**
- * When the guest of one VM is checked, when it counts as unhealthy, and when it is restarted.
+ * Decides when the guest of one VM is checked, when it counts as unhealthy, and when it is restarted.
  *
  *     starting ── a success ──▶ healthy ◀──▶ unhealthy ── back-off ──▶ restart ──▶ starting
  *         └── failures after the start period ──▶ ┘ └── the last restart is used up ──▶ given-up
  *
- * Invariant: a guest that is held up by its host or an operator is not restarted, and no check that failed meanwhile counts.
+ * Invariant: a guest that is held up by its host or an operator is not restarted, and no check that failed meanwhile
+ * counts.
  */
 import type { HealthMark } from '../../../../protocols/health.ts'
 import { backoffMs } from '../../../base/tasks.ts'
 import type { HealthRule } from '../../../vm/health.ts'
 
-/** Before the second restart, and doubled for each later one. The first does not wait. */
+/** The backoff before the second restart, which doubles for each later restart. The first restart does not wait. */
 const BACKOFF_MS = { first: 30_000, last: 600_000 }
-/** A guest that hangs does not react to its power button, and is down until it is killed. */
+/**
+ * The shutdown timeout of a restart. It is short, because a hung guest ignores its power button and is down until it is
+ * killed.
+ */
 const SHUTDOWN_MS = 30_000
-/** After this long in good health, earlier restarts no longer count. */
+/** The time in good health after which the count of restarts is reset. */
 const STEADY_MS = 600_000
 
 const WATCHDOG = 'its watchdog has fired'
 
-/** The guest as it is now. */
+/** The currently observed state of a guest. */
 export type Sight = {
-  /** Its process. */
+  /** The id of the guest's process. */
   readonly guest: number
-  /** `stopping`: it was asked to shut down. `fired`: its watchdog has stopped it. */
+  /**
+   * The guest's run state. `stopping` means that it was asked to shut down, and `fired` that its watchdog has stopped
+   * it.
+   */
   readonly state: 'running' | 'paused' | 'stopping' | 'fired'
-  /** It moves, is captured, waits for its synchronous copy, or its host is about to change it. */
+  /**
+   * Whether the host may be slowing the guest: it is being moved or captured, waits for its synchronous copy, or is
+   * about to be changed.
+   */
   readonly isHeldUp: boolean
 }
 
-/** What outlives the peer's process. */
+/** The part of a guest's health state that is stored on disk, and survives a restart of the peer. */
 export type Kept = {
   guest: number
   restarts: number
-  /** `ending`: this guest is being ended for a restart. */
+  /** The phase of the watch. `ending` means that the guest is being stopped for a restart. */
   phase: 'watching' | 'ending' | 'given-up'
 }
 
 export type Watch = Kept & {
   seenMs: number
-  /** For how long the guest has run without being held up. */
+  /** The time for which the guest has run without being held up by its host. */
   ranMs: number
   failures: number
   why: string
   hasSucceeded: boolean
-  /** Since when no check has failed. */
+  /** The time since which no check has failed. */
   wellMs: number | undefined
-  /** Since when it is unhealthy. */
+  /** The time since which the guest is unhealthy. */
   illMs: number | undefined
   tryAtMs: number
-  /** The try in progress. `counts`: nothing has held the guest up since it began. */
+  /** The run of the checks that is in progress. `counts` is true if nothing has held the guest up since the run began. */
   attempt: { counts: boolean } | undefined
   killAtMs: number | undefined
 }
 
 export type Event =
   | { readonly kind: 'tick' }
-  /** `why`: why the first check that failed did so; empty when all succeeded. */
+  /** The checks have run. `why` is the reason of the first failed check, or empty if all have passed. */
   | { readonly kind: 'tried'; readonly why: string }
-  /** The host has not begun the restart. */
+  /** The host has refused to begin the restart. */
   | { readonly kind: 'refused' }
 
 export type Effect =
@@ -66,8 +76,10 @@ export type Effect =
   | { readonly kind: 'unhealthy' | 'restarted' | 'given-up'; readonly why: string }
 
 /**
- * @param before Of the same VM. Its restarts count on for the same guest, and for the one that a restart has brought. Any other guest is
- * the work of an operator, a move or a boot, and has all restarts again.
+ * Starts to watch a guest.
+ * @param before The stored state of the same VM. Its count of restarts carries over to the same guest, and to the guest
+ * that a health restart has started. Any other guest was started by an operator, a move or a boot, and its count begins
+ * at 0.
  */
 export function newWatch(guest: number, before: Kept | undefined, nowMs: number): Watch {
   const isSame = before?.guest === guest
@@ -101,7 +113,7 @@ export function step(watch: Watch, event: Event, sight: Sight, rule: HealthRule,
   if (watch.phase === 'ending') return end(watch, sight, nowMs)
   if (event.kind === 'tried') return tried(watch, event.why, rule, nowMs)
   if (sight.state === 'fired') return fired(watch, sight, nowMs)
-  // Without checks a guest is well for as long as its watchdog is silent.
+  // Without checks, a guest counts as healthy for as long as its watchdog does not fire.
   if (rule.checks.length === 0) return isFree ? succeeded(watch, nowMs) : []
   if (sight.state !== 'running' || watch.attempt !== undefined || nowMs < watch.tryAtMs) return []
   watch.attempt = { counts: isFree }
@@ -115,7 +127,10 @@ export function markOf({ hasSucceeded, illMs, phase, restarts, why }: Watch): He
   return { state, why: state === 'healthy' ? '' : why, restarts }
 }
 
-/** A restart follows only from a failure that was just seen, so a guest that has recovered during the back-off stays. */
+/**
+ * Handles the result of the checks. Only a fresh failure causes a restart, so a guest that has recovered during the
+ * backoff keeps running.
+ */
 function tried(watch: Watch, why: string, rule: HealthRule, nowMs: number): Effect[] {
   const counts = watch.attempt?.counts === true
   watch.attempt = undefined
@@ -139,7 +154,10 @@ function succeeded(watch: Watch, nowMs: number): Effect[] {
   return isNews ? [{ kind: 'healthy' }] : []
 }
 
-/** The limit does not apply: a guest that its watchdog has stopped cannot recover by itself. */
+/**
+ * Restarts a guest that its watchdog has stopped. The limit on restarts does not apply, because such a guest cannot
+ * recover by itself.
+ */
 function fired(watch: Watch, { isHeldUp }: Sight, nowMs: number): Effect[] {
   Object.assign(watch, { phase: 'watching', why: WATCHDOG, wellMs: undefined })
   return [...fallIll(watch, nowMs), ...(isHeldUp ? [] : restart(watch, 'kill', nowMs))]
@@ -163,6 +181,7 @@ function end(watch: Watch, { isHeldUp, state }: Sight, nowMs: number): Effect[] 
   const { killAtMs } = watch
   if (isHeldUp || state === 'paused' || nowMs < (killAtMs ?? nowMs)) return []
   watch.killAtMs = nowMs + SHUTDOWN_MS
-  // Without a time an earlier process of the peer has begun it. This one has to ask again, or the guest would stay off after its shutdown.
+  // If `killAtMs` is unset, an earlier process of this peer began the restart. This process must request it again, or
+  // the guest would stay off after its shutdown.
   return [{ kind: killAtMs === undefined && state !== 'fired' ? 'shut-down' : 'kill' }]
 }

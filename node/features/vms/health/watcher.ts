@@ -34,22 +34,22 @@ type Ports = {
   readonly events: Events
   readonly guests: GuestPort
   readonly vms: Vms
-  /** Whether the VM moves, is captured or waits for its synchronous copy. */
+  /** Returns whether the VM is being moved or captured, or waits for its synchronous copy. */
   isHeldUp(vm: VmId): boolean
   changed(): void
 }
 
-/** `text`: of the rule, to see when it changes. */
+/** The watch of one guest. `text` is its health rule as JSON, by which a change of the rule is detected. */
 type Watched = { readonly watch: Watch; readonly text: string }
 
-/** The shortest interval of checks. */
+/** The interval of the timer, which is also the shortest possible interval of checks. */
 const TICK_MS = 1_000
 
 export class HealthWatcher {
   readonly #ports: Ports
   readonly #tasks: Tasks
   readonly #watched = new Map<VmId, Watched>()
-  /** As in the store. */
+  /** The in-memory copy of the health records in the store. */
   readonly #kept = new Map<VmId, Kept>()
 
   constructor(ports: Ports) {
@@ -65,7 +65,7 @@ export class HealthWatcher {
     this.#tasks.stop()
   }
 
-  /** A grant or a guest has changed. A host without such VMs keeps no timer. */
+  /** Starts the timer if needed, after a grant or a guest has changed. A host without watched VMs runs no timer. */
   update(): void {
     if (this.#tasks.isStopped) return
     if (this.#watched.size + this.#kept.size === 0 && !this.#ports.vms.grants().some(isWatched)) return
@@ -75,7 +75,7 @@ export class HealthWatcher {
     })
   }
 
-  /** Undefined without a guest that runs, unless it is being restarted. */
+  /** Returns a VM's health for operators. Returns `undefined` if no guest runs, unless the guest is being restarted. */
   markOf(vm: VmId): HealthMark | undefined {
     const { vms } = this.#ports
     const [grant, machine, watched] = [vms.grantOf(vm), vms.machineOf(vm), this.#watched.get(vm)]
@@ -88,7 +88,10 @@ export class HealthWatcher {
     return markOf(isCurrent ? watched.watch : newWatch(machine.pid ?? 0, this.#kept.get(vm), 0))
   }
 
-  /** An operator has reset the guest: it gets its start period and its restarts again. */
+  /**
+   * Forgets a guest's health state, as after an operator has reset the guest. The guest gets its start period and all
+   * its restarts again.
+   */
   forget(vm: VmId): void {
     this.#watched.delete(vm)
     this.#keep(vm, undefined)
@@ -103,7 +106,10 @@ export class HealthWatcher {
     for (const vm of wanted) this.#feed(vm, { kind: 'tick' })
   }
 
-  /** `of`: the watch that the event is about. */
+  /**
+   * Feeds an event to a VM's state machine.
+   * @param of The watch that the event belongs to. The event is dropped if that watch has been replaced.
+   */
   #feed(vm: VmId, event: Event, of?: Watch): void {
     const { clock, vms } = this.#ports
     const [grant, sight] = [vms.grantOf(vm), this.#sightOf(vm)]
@@ -138,7 +144,7 @@ export class HealthWatcher {
   #watchOf(grant: Grant, { guest }: Sight): Watch {
     const [known, text] = [this.#watched.get(grant.vm), textOf(grant)]
     const isSameRule = known === undefined || known.text === text
-    // A restart that has begun goes on under a new rule.
+    // A restart that has begun continues even if the rule has changed.
     if (known?.watch.guest === guest && (isSameRule || known.watch.phase === 'ending')) return known.watch
     const before = isSameRule ? this.#kept.get(grant.vm) : undefined
     const watch = newWatch(guest, before, this.#ports.clock.nowMs())
@@ -146,7 +152,7 @@ export class HealthWatcher {
     return watch
   }
 
-  /** Without the checks of ports that the guest gets only at its next start. */
+  /** Returns a VM's health rule, without the checks of ports that the guest gets only at its next start. */
   #ruleOf(grant: Grant): HealthRule {
     const rule = healthRuleOf(specOf(grant).health)
     const { nics } = this.#startedSpec(grant)
@@ -157,7 +163,10 @@ export class HealthWatcher {
     return specOf({ spec: this.#ports.vms.startedSpec(vm) ?? spec })
   }
 
-  /** A guest keeps the device until its next start, whatever its spec says. */
+  /**
+   * Returns whether the running guest has a watchdog. It keeps the device until its next start, even if the spec has
+   * dropped it.
+   */
   #hasWatchdog(vm: VmId): boolean {
     const spec = this.#ports.vms.startedSpec(vm)
     return spec !== undefined && specOf({ spec }).watchdog === true
@@ -204,7 +213,10 @@ export class HealthWatcher {
     tryChecks(this.#ports, guest, checks, this.#tasks.guard(tried), timeoutMs)
   }
 
-  /** A write that fails costs no more than the count, so a full disk holds up no restart. */
+  /**
+   * Stores a guest's count of restarts. A failed write is ignored and loses only the count, so that a full disk blocks
+   * no restart.
+   */
   #keep(vm: VmId, kept: Kept | undefined): void {
     if (JSON.stringify(kept) === JSON.stringify(this.#kept.get(vm))) return
     if (kept === undefined) this.#kept.delete(vm)
