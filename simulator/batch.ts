@@ -38,8 +38,8 @@ export const runHere = <Job, Seed extends Report, Total, Ran>(
 ): Ran => kind.run(job, seed, threadCpuMs)
 
 /**
- * Runs all seeds of a job and returns their combined result. @param onReport Called with the report of each seed, in
- * the order in which they finish.
+ * Runs all seeds of a job and returns their combined result.
+ * @param onReport Called with the report of each seed, in the order in which they finish.
  */
 export async function runBatch<Job extends Range, Seed extends Report, Total>(
   kind: Kind<Job, Seed, Total, Promise<Seed> | Seed>,

@@ -231,7 +231,10 @@ export class Cluster {
     new Runner(this.world.clock()).run(script, must)
   }
 
-  /** Cuts the links between `host` and the other hosts in `from`. @returns A function that restores the links. */
+  /**
+   * Cuts the links between `host` and the other hosts in `from`.
+   * @returns A function that restores the links.
+   */
   cutOff(host: SimHost, from = this.hosts): () => void {
     const others = from.filter((each) => each !== host)
     for (const { terms } of others) this.network.cut(host.terms.id, terms.id)

@@ -91,8 +91,8 @@ export class Connection {
   }
 
   /**
-   * Pings the other end. @returns Whether the ping is answered. If it is not, the connection ends unless its path heals
-   * soon.
+   * Pings the other end.
+   * @returns Whether the ping is answered. If it is not, the connection ends unless its path heals soon.
    */
   ping(): boolean {
     const { world, links } = this.#wire
@@ -116,8 +116,8 @@ export class Connection {
   }
 
   /**
-   * Opens the stream of a protocol unless it is open, which takes a round trip. @returns The time from which the stream
-   * can be used.
+   * Opens the stream of a protocol unless it is open, which takes a round trip.
+   * @returns The time from which the stream can be used.
    */
   openStream(protocol: string, from: End): number {
     const { world, links } = this.#wire

@@ -215,8 +215,8 @@ export class SimDisks implements Disks {
   }
 
   /**
-   * Returns a failure if the VM's disks are in a pool that is missing. @param isMade Also fail if new disks would have
-   * to be made in that pool.
+   * Returns a failure if the VM's disks are in a pool that is missing.
+   * @param isMade Also fail if new disks would have to be made in that pool.
    */
   poolFailure(vm: VmId, isMade = false): Failure | undefined {
     const { hidden, isPoolAway, pool } = this.#shelf
@@ -224,7 +224,10 @@ export class SimDisks implements Disks {
     return isAway ? { code: 'IO', path: `/${pool}`, why: `pool ${pool} is missing` } : undefined
   }
 
-  /** Unmounts the pool. The host's guests must be off. @returns A function that mounts the pool again. */
+  /**
+   * Unmounts the pool. The host's guests must be off.
+   * @returns A function that mounts the pool again.
+   */
   unmountPool(): () => void {
     const { hidden, pooled, vms } = this.#shelf.accepted
     this.#shelf.isPoolAway = true
@@ -367,8 +370,9 @@ export class SimDisks implements Disks {
   }
 
   /**
-   * Merges one disk. @param isThere Returns false once the disk was deleted, archived or replaced, which ends the
-   * merge. @returns Whether the disk was merged.
+   * Merges one disk.
+   * @param isThere Returns false once the disk was deleted, archived or replaced, which ends the merge.
+   * @returns Whether the disk was merged.
    */
   *#merge(disk: Disk, isThere: () => boolean): Routine<boolean> {
     if (!isThere()) return false
@@ -601,7 +605,10 @@ export class SimDisks implements Disks {
     this.#counting(vm)?.written.set(index, content)
   }
 
-  /** Returns what a guest has written since an earlier capture. @param images The images of that capture. */
+  /**
+   * Returns what a guest has written since an earlier capture.
+   * @param images The images of that capture.
+   */
   writesSince(vm: VmId, images: readonly ImageId[]): LateWrites {
     const chunks = (this.#shelf.vms.get(vm) ?? []).map(({ written }, slot) => {
       const captured = this.#stores.manifests.peek(images[slot] ?? '')
@@ -618,7 +625,10 @@ export class SimDisks implements Disks {
     if (variables !== undefined) this.#shelf.variables.set(vm, variables)
   }
 
-  /** Marks a VM's disks as opened by its guest. @param flush Writes the guest's current counter to disk. */
+  /**
+   * Marks a VM's disks as opened by its guest.
+   * @param flush Writes the guest's current counter to disk.
+   */
   hold(vm: VmId, flush: () => void): void {
     this.#shelf.open.set(vm, flush)
   }
@@ -631,8 +641,8 @@ export class SimDisks implements Disks {
   // Methods for the simulated host
 
   /**
-   * Unmounts the disks folder, which hides all disks and kept copies. @returns A function that mounts it again, and so
-   * hides any disks that were made meanwhile.
+   * Unmounts the disks folder, which hides all disks and kept copies.
+   * @returns A function that mounts it again, and so hides any disks that were made meanwhile.
    */
   unmount(): () => void {
     const { mounted } = this.#shelf

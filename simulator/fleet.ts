@@ -117,7 +117,10 @@ export class SimFleet {
     plan()
   }
 
-  /** Imports an image at a host, unless the host's site already has it. @returns The image's name. */
+  /**
+   * Imports an image at a host, unless the host's site already has it.
+   * @returns The image's name.
+   */
   importImage(host: SimHost, image: SimGuestImage): string {
     const name = `image-${image.manifest.image.slice(0, 8)}`
     this.#cluster.images.set(name, image)

@@ -32,8 +32,8 @@ const EXPIRY_MS = 600_000
 const TERM = 1
 
 /**
- * Forms a mesh in which `founder` runs `init` and the other peers join. @returns For each peer, the identity and
- * records that `init` or `join` would have written, with the mesh's log.
+ * Forms a mesh in which `founder` runs `init` and the other peers join.
+ * @returns For each peer, the identity and records that `init` or `join` would have written, with the mesh's log.
  */
 export function formedMesh(
   [founder, ...others]: readonly [Joining, ...Joining[]],

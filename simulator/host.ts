@@ -263,8 +263,8 @@ export class SimHost {
 
   /**
    * Simulates `raft recover` on the folder of a stopped peer, which starts a new generation from the group's log. After
-   * `peer replace`, `here` names the VMs that an operator confirms to be on this host. @throws GodwitError NOT_FOUND
-   * when the folder has no log of that group.
+   * `peer replace`, `here` names the VMs that an operator confirms to be on this host.
+   * @throws GodwitError NOT_FOUND when the folder has no log of that group.
    */
   recover(group: string, done: () => void, here: readonly string[] = []): void {
     const { log: remains, ...found } = newestLog(this.store, group)
@@ -360,8 +360,8 @@ export class SimHost {
   }
 
   /**
-   * Suspends the host: its peer, guests and synchronous copies freeze while its clock keeps running. @returns A
-   * function that wakes the host.
+   * Suspends the host: its peer, guests and synchronous copies freeze while its clock keeps running.
+   * @returns A function that wakes the host.
    */
   suspend(): () => void {
     const { hypervisor, pairing, peer } = this
@@ -379,8 +379,8 @@ export class SimHost {
   }
 
   /**
-   * Makes the peer handle timers and messages late, as if `factor` processes shared one core. @returns A function that
-   * restores the normal speed.
+   * Makes the peer handle timers and messages late, as if `factor` processes shared one core.
+   * @returns A function that restores the normal speed.
    */
   slow(factor: number): () => void {
     const dice = this.#world.random(`slow ${this.terms.name} ${this.#world.nowMs}`)
@@ -393,7 +393,10 @@ export class SimHost {
     return () => set(undefined)
   }
 
-  /** Fills the disk of the data folder, which stays full across restarts. @returns A function that frees the space. */
+  /**
+   * Fills the disk of the data folder, which stays full across restarts.
+   * @returns A function that frees the space.
+   */
   fillDisk(): () => void {
     this.#setFull(true)
     return () => this.#setFull(false)
@@ -406,15 +409,18 @@ export class SimHost {
   }
 
   /**
-   * Reboots without the file system that has the disks, kept copies and synchronous copies. @returns A function that
-   * reboots with that file system mounted.
+   * Reboots without the file system that has the disks, kept copies and synchronous copies.
+   * @returns A function that reboots with that file system mounted.
    */
   unmountDisks(): () => void {
     const mounts = this.#reboot('without', () => [this.disks.unmount(), this.pairing.unmount()])
     return () => this.#reboot('with', () => mounts.forEach((mount) => mount()))
   }
 
-  /** Reboots without the host's pool. @returns A function that mounts the pool while the peer runs. */
+  /**
+   * Reboots without the host's pool.
+   * @returns A function that mounts the pool while the peer runs.
+   */
   unmountPool(): () => void {
     return this.#reboot('without', () => this.disks.unmountPool(), 'pool')
   }

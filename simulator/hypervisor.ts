@@ -416,8 +416,8 @@ export class SimHypervisor implements Guests {
   }
 
   /**
-   * Loads an arriving guest's count and last disk writes, and holds the guest. @returns Whether a machine was waiting
-   * for the guest.
+   * Loads an arriving guest's count and last disk writes, and holds the guest.
+   * @returns Whether a machine was waiting for the guest.
    */
   load(vm: VmId, m: string, count: number, late: LateWrites): boolean {
     const guest = this.#host.guests.get(vm)
@@ -430,7 +430,10 @@ export class SimHypervisor implements Guests {
     return true
   }
 
-  /** Stops the guest's CPUs for its move. @returns The guest's count, or undefined if the guest is not running. */
+  /**
+   * Stops the guest's CPUs for its move.
+   * @returns The guest's count, or undefined if the guest is not running.
+   */
   hold(vm: VmId): number | undefined {
     const guest = this.#host.guests.get(vm)
     if (this.#dead || guest?.state !== 'running') return undefined

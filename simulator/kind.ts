@@ -18,8 +18,8 @@ export type Report = { readonly seed: number; readonly ok: boolean; readonly has
 export type Kind<Job, Seed extends Report, Total, Ran = Seed> = {
   readonly name: string
   /**
-   * Runs one seed. @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads no real clock
-   * itself.
+   * Runs one seed.
+   * @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads no real clock itself.
    */
   run(job: Job, seed: number, cpuMs: () => number): Ran
   total(job: Job, reports: readonly Seed[], wallMs: number): Total

@@ -293,7 +293,10 @@ const link = (mbit: number): Link => ({
 const retransmitMs = (latencyMs: number): number => Math.max(RETRANSMIT_MS_MIN, 2 * latencyMs)
 const both = (a: Site, b: Site): number => Math.min(a.index, b.index) * 65_536 + Math.max(a.index, b.index)
 
-/** Occupies the link for `bytes` from `atMs` on. @returns When the last byte has left. */
+/**
+ * Occupies the link for `bytes` from `atMs` on.
+ * @returns When the last byte has left.
+ */
 function occupy(link: Link, atMs: number, bytes: number, bulk: boolean): number {
   const ms = bytes / link.bytesPerMs
   const behind = bulk

@@ -37,8 +37,9 @@ export class Lookups {
   }
 
   /**
-   * Simulates a lookup. @param enough An answer from any of these peers ends the lookup. @returns The lookup's
-   * duration.
+   * Simulates a lookup.
+   * @param enough An answer from any of these peers ends the lookup.
+   * @returns The lookup's duration.
    */
   #walk(id: PeerId, key: string, enough: readonly SimPeer[]): number {
     const asker = this.#network.peer(id)

@@ -42,7 +42,10 @@ export class Standing {
     return this.isAllowed(peer) && (this.#refusedUntilMs.get(peer) ?? 0) <= this.#world.nowMs
   }
 
-  /** Counts a bad frame. @returns True when it was one too many: the peer is refused from now on. */
+  /**
+   * Counts a bad frame.
+   * @returns True when it was one too many: the peer is refused from now on.
+   */
   blame(peer: PeerId): boolean {
     const { nowMs } = this.#world
     const recent = (this.#blames.get(peer) ?? []).filter((atMs) => atMs > nowMs - MINUTE_MS)

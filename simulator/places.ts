@@ -44,8 +44,9 @@ export class SimPlaces {
   }
 
   /**
-   * Opens a repository, and creates it if the options allow that. @param known The repositories that the host
-   * remembers, to which this repository is added. @throws GodwitError
+   * Opens a repository, and creates it if the options allow that.
+   * @param known The repositories that the host remembers, to which this repository is added.
+   * @throws GodwitError
    */
   open(place: string, opening: Opening, known: Map<string, KnownPlace>): Opened {
     const { isNew, key: typed, login, plain, writes } = opening
@@ -77,8 +78,8 @@ export class SimPlaces {
   }
 
   /**
-   * Returns a repository that the host has opened before. @throws GodwitError if it is missing or down, or its
-   * encryption does not match the host's settings.
+   * Returns a repository that the host has opened before.
+   * @throws GodwitError if it is missing or down, or its encryption does not match the host's settings.
    */
   connect(place: string, known: KnownPlace | undefined, writes: boolean): SimRepository {
     if (known === undefined)

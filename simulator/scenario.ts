@@ -14,7 +14,8 @@ export type Scenario = {
   /** Situations that the scenario is about. A batch of seeds must have reached each at least once. */
   readonly moments: readonly string[]
   /**
-   * Sets up the world and schedules the events. `cpuMs` is for the report alone. @returns The conditions that must hold.
+   * Sets up the world and schedules the events. `cpuMs` is for the report alone.
+   * @returns The conditions that must hold.
    */
   run(world: World, peers: number, moment: (name: string) => void, cpuMs: () => number): ScenarioResult
 }
@@ -22,9 +23,15 @@ export type Scenario = {
 export type ScenarioResult = {
   /** The virtual length of this seed's run, if it differs from the scenario's length. */
   readonly virtualMs?: number
-  /** Runs after every event. @throws Violation */
+  /**
+   * Runs after every event.
+   * @throws Violation
+   */
   check?(): void
-  /** Runs after the last event. @throws Violation */
+  /**
+   * Runs after the last event.
+   * @throws Violation
+   */
   end?(): void
   /** Figures for the report. */
   counts?(): Readonly<Record<string, number>>
@@ -66,8 +73,8 @@ const TRACE_LINES = 60
 type Seed = { readonly seed: number; readonly peers: number; readonly virtualMs?: number }
 
 /**
- * Runs one seed of a scenario. @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads
- * no real clock itself.
+ * Runs one seed of a scenario.
+ * @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads no real clock itself.
  */
 export function runSeed(
   scenario: Scenario,

@@ -78,8 +78,8 @@ export type BadEntry = {
  */
 export type JournalCopies = {
   /**
-   * Returns how far the owner's journal has been copied. @param head The end of the owner's journal, if the owner
-   * reports it.
+   * Returns how far the owner's journal has been copied.
+   * @param head The end of the owner's journal, if the owner reports it.
    */
   position(owner: PeerId, head: JournalHead | undefined, done: Done<CopyState>): void
   add(owner: PeerId, page: Uint8Array, done: Done<AddedPage>): void

@@ -202,7 +202,10 @@ function check(group: string, { hardState, snapshot, entries }: Recovered): void
   need(lastTerm <= hardState.term, `entry ${last} is of a later term than the vote`)
 }
 
-/** Reads and verifies the record at a key, if it exists. @throws GodwitError DATA_CORRUPT when the record is damaged. */
+/**
+ * Reads and verifies the record at a key, if it exists.
+ * @throws GodwitError DATA_CORRUPT when the record is damaged.
+ */
 export function readAt<T>(store: Recoverable, group: string, at: string, kind: Codec<T>): T | undefined {
   const value = store.recovered(at).find(([found]) => found === at)?.[1]
   return value === undefined ? undefined : read(group, at, kind, value)

@@ -42,7 +42,10 @@ export function encodeSnapshotFile(file: SnapshotFile): Uint8Array {
   return out
 }
 
-/** Decodes a snapshot file. @throws GodwitError DATA_CORRUPT if the file is damaged or is not a snapshot. */
+/**
+ * Decodes a snapshot file.
+ * @throws GodwitError DATA_CORRUPT if the file is damaged or is not a snapshot.
+ */
 export function decodeSnapshotFile(found: Uint8Array, path: string): SnapshotFile {
   const corrupt = (why: string): GodwitError => new GodwitError({ code: 'DATA_CORRUPT', what: path, why })
   const file = Buffer.from(found.buffer, found.byteOffset, found.length)

@@ -135,7 +135,10 @@ export class MemoryEncoder {
     })
   }
 
-  /** Takes the next piece of QEMU's stream, of any length. @returns the frames that are complete */
+  /**
+   * Takes the next piece of QEMU's stream, of any length.
+   * @returns the frames that are complete
+   */
   feed(piece: Uint8Array): Uint8Array[] {
     this.#unchecked.push(piece)
     this.#stream.feed(piece)

@@ -26,8 +26,8 @@ export class NumberWriter {
 }
 
 /**
- * Reads what a NumberWriter wrote. @throws GodwitError FRAME_INVALID when reading past the end, and for a number that
- * is too long.
+ * Reads what a NumberWriter wrote.
+ * @throws GodwitError FRAME_INVALID when reading past the end, and for a number that is too long.
  */
 export class NumberReader {
   readonly #bytes: Uint8Array

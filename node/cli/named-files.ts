@@ -34,7 +34,10 @@ const READ_BYTES = 256 * 1024
  */
 const OF_THE_PROCESS = /^\/(dev\/(fd\/|std(in|out|err)$)|proc\/self\/)/
 
-/** Calls `run` with the path under which the peer reads the file. @param file An absolute path. */
+/**
+ * Calls `run` with the path under which the peer reads the file.
+ * @param file An absolute path.
+ */
 export async function readByPeer(session: Session, file: string, run: Run): Promise<number> {
   const user = await userOfPeer(session)
   const canOpen = user === 'same' || user === 'root' || (user === 'other' && session.has('detach'))

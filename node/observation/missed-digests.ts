@@ -32,7 +32,10 @@ type Ports = {
 type Dependencies = {
   /** Returns the sites whose next digest should have arrived. */
   overdue(): readonly string[]
-  /** Accepts a fetched digest. @returns Whether the digest is newer than this peer's. */
+  /**
+   * Accepts a fetched digest.
+   * @returns Whether the digest is newer than this peer's.
+   */
   receive(digest: Forwarded): boolean
   readonly rpc: Pick<Rpc, 'call'>
 }

@@ -117,7 +117,10 @@ export function newFollower(self: PeerId, cluster: string, group: string, positi
   }
 }
 
-/** Handles one event. @returns The effects for the host, in order. */
+/**
+ * Handles one event.
+ * @returns The effects for the host, in order.
+ */
 export function step(f: Follower, event: Event, nowMs: number): Effect[] {
   const out: Effect[] = []
   handle(f, event, nowMs, out)

@@ -70,7 +70,10 @@ export function newSource(cluster: string, group: string, partBytes = SNAPSHOT_P
   return { cluster, group, partBytes, waiting: new Map(), flight: new Map(), offered: [] }
 }
 
-/** Handles one event. @returns The answers that are due. */
+/**
+ * Handles one event.
+ * @returns The answers that are due.
+ */
 export function step(source: Source, event: Event, view: View, nowMs: number): Effect[] {
   const out: Effect[] = []
   if (event.kind === 'ask') take(source, event, view, nowMs, out)

@@ -25,7 +25,10 @@ type Race<Address, Connection> = {
   readonly nextMs?: number
 }
 
-/** Resolves to the first connection. @throws AggregateError with the failure of each address. */
+/**
+ * Resolves to the first connection.
+ * @throws AggregateError with the failure of each address.
+ */
 export function firstOf<Address, Connection>(
   addresses: readonly Address[],
   { dial, discard, signal, nextMs = NEXT_MS }: Race<Address, Connection>,

@@ -364,7 +364,10 @@ export class BulkSockets {
 
 const endOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`
 
-/** Resolves when the handshake is done. @throws Error when it takes too long; the socket is then destroyed. */
+/**
+ * Resolves when the handshake is done.
+ * @throws Error when it takes too long; the socket is then destroyed.
+ */
 async function connected(socket: TLSSocket, signal: AbortSignal, answered: () => void): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   const late = (): void => void socket.destroy()

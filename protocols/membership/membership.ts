@@ -60,7 +60,10 @@ const FRESH_MS = 5_000
  */
 const REFUTE_MS = 3_000
 
-/** Handles one event. @returns The effects for the driver, in order. */
+/**
+ * Handles one event.
+ * @returns The effects for the driver, in order.
+ */
 export function step(m: Membership, event: Event, dice: Dice): Effect[] {
   const out: Effect[] = []
   switch (event.kind) {

@@ -122,7 +122,10 @@ export function sentEntries(progress: Progress, count: number, last: number, byt
 export const canBumpCommit = ({ sentCommit, next }: Progress, commit: number): boolean =>
   commit > sentCommit && sentCommit < next - 1
 
-/** Records that the member has the leader's log up to `index`. @returns Whether that is new. */
+/**
+ * Records that the member has the leader's log up to `index`.
+ * @returns Whether that is new.
+ */
 export function maybeUpdate(progress: Progress, index: number): boolean {
   if (index <= progress.match) return false
   progress.match = index

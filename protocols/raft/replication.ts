@@ -102,7 +102,10 @@ function isBusy({ log, uncommittedBytes }: Raft, bytes: number): boolean {
   return uncommittedBytes > 0 && bytes > 0 && uncommittedBytes + bytes > UNCOMMITTED_BYTES_MAX
 }
 
-/** Appends an accepted proposal without sending it. @returns Its index. */
+/**
+ * Appends an accepted proposal without sending it.
+ * @returns Its index.
+ */
 export function accept(raft: Raft, token: number, kind: Entry['kind'], data: Uint8Array): number {
   const index = append(raft, kind, data)
   raft.out.answers.push({ kind: 'proposed', token, index, term: raft.term })
@@ -133,7 +136,8 @@ export function broadcastAppend(raft: Raft): void {
 
 /**
  * Sends a member its next entries, or a snapshot if they are compacted. With `ifEmpty`, it also sends a message without
- * entries, which carries the commit index. @returns Whether a message was sent.
+ * entries, which carries the commit index.
+ * @returns Whether a message was sent.
  */
 export function sendAppend(raft: Raft, to: MemberId, ifEmpty = true): boolean {
   const progress = raft.progress.get(to)
@@ -270,7 +274,10 @@ function countOwn({ progress, config, log }: Raft): void {
     flow.becomeReplicate(own)
 }
 
-/** Commits the entries that a quorum has stored, and tells all members. @returns Whether the commit index moved. */
+/**
+ * Commits the entries that a quorum has stored, and tells all members.
+ * @returns Whether the commit index moved.
+ */
 export function advanceCommit(raft: Raft): boolean {
   const { log, term } = raft
   const index = committable(raft)

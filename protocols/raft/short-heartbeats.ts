@@ -54,8 +54,8 @@ export function encode(headers: Headers, to: PeerId, sent: Message): Uint8Array 
 }
 
 /**
- * Decodes a short or uncompressed frame. Returns undefined for a short frame with an unknown header. @throws
- * GodwitError as every decoder does.
+ * Decodes a short or uncompressed frame. Returns undefined for a short frame with an unknown header.
+ * @throws GodwitError as every decoder does.
  */
 export function decode(headers: Headers, from: PeerId, frame: Uint8Array): Message | undefined {
   if (frame[0] !== MARK) return message.decode(frame)

@@ -18,8 +18,8 @@ export type Watch = { oldest: number | undefined; looks: number }
 export const newWatch = (): Watch => ({ oldest: undefined, looks: 0 })
 
 /**
- * Records one check, and returns whether the same write has been the oldest for STUCK_WRITE_MS. @param oldest The token
- * of the oldest write in flight; undefined if there is none.
+ * Records one check, and returns whether the same write has been the oldest for STUCK_WRITE_MS.
+ * @param oldest The token of the oldest write in flight; undefined if there is none.
  */
 export function isStuck(watch: Watch, oldest: number | undefined): boolean {
   watch.looks = oldest === watch.oldest ? watch.looks + 1 : 1

@@ -221,8 +221,9 @@ function proposal(
 type Wanted = { readonly heartbeatMs: number; readonly electionMs: number; readonly staggerMs: number }
 
 /**
- * Computes the timing that the measured links need. @param measured The sorted round trips of each link. @returns
- * Undefined while too few links have been measured.
+ * Computes the timing that the measured links need.
+ * @param measured The sorted round trips of each link.
+ * @returns Undefined while too few links have been measured.
  */
 function wanted(measured: readonly (readonly number[])[], voters: number): Wanted | undefined {
   const needed = Math.floor(voters / 2) + 1

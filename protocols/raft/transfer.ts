@@ -22,7 +22,10 @@ export function transfer(raft: Raft, to: MemberId, token?: number): void {
   send(raft, { kind: 'MsgTransferLeader', to: leader, transferee: to })
 }
 
-/** Starts a leadership transfer at the leader. @returns False when `to` cannot lead. */
+/**
+ * Starts a leadership transfer at the leader.
+ * @returns False when `to` cannot lead.
+ */
 function startTransfer(raft: Raft, to: MemberId): boolean {
   const { configuration, progress, transferee, config, log } = raft
   const theirs = progress.get(to)

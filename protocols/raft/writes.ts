@@ -36,8 +36,8 @@ function replaced({ writing }: Raft, from: number): void {
 }
 
 /**
- * Records that a write is durable, so that its entries are stable and its snapshot can be restored. @returns False for
- * an unknown token.
+ * Records that a write is durable, so that its entries are stable and its snapshot can be restored.
+ * @returns False for an unknown token.
  */
 export function stored(raft: Raft, token: number): boolean {
   const { writing } = raft

@@ -150,7 +150,10 @@ class Sets {
     return root
   }
 
-  /** Merges the sets of two names. @returns Whether the names were in different sets. */
+  /**
+   * Merges the sets of two names.
+   * @returns Whether the names were in different sets.
+   */
   join(a: string, b: string): boolean {
     const [one, other] = [this.find(a), this.find(b)]
     this.#parents.set(one, other)

@@ -70,7 +70,10 @@ export function pack({ author, ...digest }: Digest, everyMs: number, quiet = fal
   })
 }
 
-/** Decompresses a compact digest into a full digest. @throws GodwitError FRAME_INVALID */
+/**
+ * Decompresses a compact digest into a full digest.
+ * @throws GodwitError FRAME_INVALID
+ */
 export function unpack(compact: CompactDigest, author: PeerId): Digest {
   const { life, sequence, site, term, wallMs } = compact
   return { author, life, sequence, wallMs, site, term, ...content.decode(inflate(compact.content, author)) }

@@ -16,7 +16,8 @@ let trusted: string | undefined
 
 /**
  * Makes the host's CA certificates the default for TLS. Call it before each TLS connection. Node reads the system's
- * store only once. @throws SettingError
+ * store only once.
+ * @throws SettingError
  */
 export function trustHostCertificates(settings: WebSettings): void {
   const named = namedCertificates(settings)

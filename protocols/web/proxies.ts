@@ -26,7 +26,10 @@ export type Proxy = {
  */
 export class SettingError extends Error {}
 
-/** Returns the proxy for a URL, or undefined to connect directly. @throws SettingError */
+/**
+ * Returns the proxy for a URL, or undefined to connect directly.
+ * @throws SettingError
+ */
 export function proxyFor(url: URL, settings: WebSettings): Proxy | undefined {
   const find = (...names: string[]): string | undefined =>
     names.flatMap((name) => [name, name.toUpperCase()]).find((name) => (settings[name] ?? '').trim() !== '')

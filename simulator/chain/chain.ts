@@ -101,8 +101,8 @@ export class Chain {
   }
 
   /**
-   * Injects the named fault into a host for `forMs`, unless the host is off or already has a fault. @returns A function
-   * that ends the fault early.
+   * Injects the named fault into a host for `forMs`, unless the host is off or already has a fault.
+   * @returns A function that ends the fault early.
    */
   strike(host: SimHost, name: string, forMs: number): () => void {
     const { shops } = this

@@ -167,8 +167,8 @@ async function bury(chain: Chain, host: SimHost): Promise<void> {
 }
 
 /**
- * Replaces a dead host with a spare, which takes one command at the office and switching the spare on. @returns False
- * if that command is refused.
+ * Replaces a dead host with a spare, which takes one command at the office and switching the spare on.
+ * @returns False if that command is refused.
  */
 async function plugSpare(chain: Chain, dead: SimHost): Promise<boolean> {
   const { shops, terminals } = chain
@@ -215,8 +215,8 @@ async function replace(chain: Chain, dead: SimHost): Promise<void> {
 }
 
 /**
- * Types the commands that `status` advises until no VM has a problem or time runs out. @returns Whether all VMs are
- * healthy.
+ * Types the commands that `status` advises until no VM has a problem or time runs out.
+ * @returns Whether all VMs are healthy.
  */
 async function followAdvice(chain: Chain): Promise<boolean> {
   const { shops } = chain

@@ -20,7 +20,10 @@ export type Stage = {
   readonly type: (line: string, at?: SimHost) => Promise<void>
   /** Types the command `first`, and types other commands one after another while a peer works on it. */
   readonly race: (first: string, other: (turn: number) => string) => Promise<void>
-  /** Injects a fault into a host. @returns A function that ends the fault early. */
+  /**
+   * Injects a fault into a host.
+   * @returns A function that ends the fault early.
+   */
   readonly strike: (host: SimHost, fault: string, forMs: number) => () => void
   /** Waits for `ms`, or until `isOver` returns true. */
   readonly wait: (ms: number, isOver?: () => boolean) => Promise<void>

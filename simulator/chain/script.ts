@@ -31,7 +31,10 @@ export function printStep(step: Step): string {
   return `${(step.atMs / 1_000).toFixed(3)} ${step.host}${what}`
 }
 
-/** Parses a script, skipping empty lines and comments. @throws Error for any other line that is not a step. */
+/**
+ * Parses a script, skipping empty lines and comments.
+ * @throws Error for any other line that is not a step.
+ */
 export function readScript(text: string): Step[] {
   const lines = text.split('\n').map((line) => line.trim())
   return lines.filter((line) => line !== '' && !line.startsWith('#')).map(readStep)

@@ -268,7 +268,10 @@ export class Week {
     }
   }
 
-  /** Schedules a fault of random duration. @returns How long the fault lasts. */
+  /**
+   * Schedules a fault of random duration.
+   * @returns How long the fault lasts.
+   */
   #strikeLater(afterMs: number, host: SimHost, fault: string): number {
     const { world } = this.#chain.shops
     const forMs = this.#dice.pick(FAULTS_LAST_MS)

@@ -73,7 +73,10 @@ export class Acknowledged {
     return (outcome) => reportWanted(outcome, answered)
   }
 
-  /** Checks that every created VM still exists, in the power state that was last acknowledged. @throws Violation */
+  /**
+   * Checks that every created VM still exists, in the power state that was last acknowledged.
+   * @throws Violation
+   */
   check(
     records: Records,
     { ran, isLossy }: { readonly ran: ReadonlySet<string>; readonly isLossy: boolean },

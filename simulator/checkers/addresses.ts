@@ -17,7 +17,10 @@ export class Addresses {
     return [...this.#holders.values()].filter(({ size }) => size > 1).length
   }
 
-  /** Checks the addresses in a host's copy of its site's log. @throws Violation */
+  /**
+   * Checks the addresses in a host's copy of its site's log.
+   * @throws Violation
+   */
   check(host: SimHost): void {
     const site = host.node?.context.agreement.site
     if (site?.state.pool === undefined) return

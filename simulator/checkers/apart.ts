@@ -14,7 +14,10 @@ export class Apart {
   /** The most VMs of the watched group that any one log has had. */
   members = 0
 
-  /** Checks the placement of VMs in a host's copy of its site's log. @throws Violation */
+  /**
+   * Checks the placement of VMs in a host's copy of its site's log.
+   * @throws Violation
+   */
   check(host: SimHost): void {
     if (host.node === undefined) return
     const { mesh, site } = host.node.context.agreement

@@ -10,7 +10,10 @@ import { Violation } from '../scenario.ts'
 export class DataDisks {
   readonly #seen = new Map<VmId, { readonly host: SimHost; readonly name: string; readonly count: number }>()
 
-  /** Checks that no disk has lost its count, and records the current counts. @throws Violation */
+  /**
+   * Checks that no disk has lost its count, and records the current counts.
+   * @throws Violation
+   */
   check(hosts: readonly SimHost[], mayBeDeleted: (site: string, vm: string) => boolean): void {
     for (const [vm, { count, host, name }] of this.#seen) {
       const found = countAt(host, vm)

@@ -51,8 +51,8 @@ export class FleetSite {
   }
 
   /**
-   * Records a requested change. `lasts` means that the fleet must not undo it. @returns A function to call when the
-   * change is acknowledged.
+   * Records a requested change. `lasts` means that the fleet must not undo it.
+   * @returns A function to call when the change is acknowledged.
    */
   asked(vm: string, aspect: Aspect, value: unknown, lasts: boolean): () => void {
     const change = this.#changes.get(`${vm} ${aspect}`) ?? { vm, aspect, acknowledged: undefined, open: [] }
@@ -71,7 +71,10 @@ export class FleetSite {
     return this.#changes.has(`${vm} presence`)
   }
 
-  /** Checks the site's state whenever a host has applied a newer entry. @throws Violation */
+  /**
+   * Checks the site's state whenever a host has applied a newer entry.
+   * @throws Violation
+   */
   check(): void {
     for (const { node } of this.hosts) {
       const group = node?.context.agreement.site

@@ -10,7 +10,10 @@ export class GuestCounters {
     this.#newest.delete(vm)
   }
 
-  /** Checks that no guest has a lower count than its VM had before. @throws Violation */
+  /**
+   * Checks that no guest has a lower count than its VM had before.
+   * @throws Violation
+   */
   check(guests: Iterable<RunningGuest>): void {
     for (const guest of guests) {
       const before = this.#newest.get(guest.vm)

@@ -26,8 +26,8 @@ export class Guests {
   #nextCountMs = 0
 
   /**
-   * @param isForced Whether an operator has forced a VM to run, so that it may run twice. @param isAnew Whether the
-   * guest of a VM may start counting again from 0.
+   * @param isForced Whether an operator has forced a VM to run, so that it may run twice.
+   * @param isAnew Whether the guest of a VM may start counting again from 0.
    */
   constructor(
     cluster: Cluster,
@@ -47,7 +47,10 @@ export class Guests {
     return this.#cluster.hosts.flatMap(({ hypervisor }) => hypervisor.runningGuests())
   }
 
-  /** Checks that no VM runs twice, and checks the counters if that is due. @throws Violation */
+  /**
+   * Checks that no VM runs twice, and checks the counters if that is due.
+   * @throws Violation
+   */
   check(): void {
     this.#owner.check()
     const { nowMs } = this.#cluster.world
@@ -56,7 +59,10 @@ export class Guests {
     this.count()
   }
 
-  /** Checks that no guest's counter has gone back, except after a restore or a forced takeover. @throws Violation */
+  /**
+   * Checks that no guest's counter has gone back, except after a restore or a forced takeover.
+   * @throws Violation
+   */
   count(): void {
     for (const { host, vm } of this.running()) {
       const { disks, node, pairing } = this.#cluster.host(host)

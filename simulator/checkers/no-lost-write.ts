@@ -25,8 +25,9 @@ export class NoLostWrite<S> {
   #order = 0
 
   /**
-   * Records a requested write. @returns A function to call with the outcome: true if the write was acknowledged, false
-   * if it was certainly refused.
+   * Records a requested write.
+   * @returns A function to call with the outcome: true if the write was acknowledged, false if it was certainly
+   * refused.
    */
   asked(attempt: Attempt<S>): (acknowledged: boolean) => void {
     const key = `${attempt.group} ${attempt.subject}`

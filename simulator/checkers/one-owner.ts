@@ -12,9 +12,10 @@ export class OneOwner {
   #seen = -1
 
   /**
-   * @param running The guests whose processes run now, on all hosts. @param version Changes whenever a guest started
-   * or ended: checking every guest after every event would cost more than the events. @param isForced Whether an
-   * operator has forced the VM to run, which its record marks as unsafe.
+   * @param running The guests whose processes run now, on all hosts.
+   * @param version Changes whenever a guest started or ended: checking every guest after every event would cost more
+   * than the events.
+   * @param isForced Whether an operator has forced the VM to run, which its record marks as unsafe.
    */
   constructor(
     running: () => Iterable<RunningGuest>,

@@ -44,8 +44,8 @@ export class VolumeStamps {
   #open = new Set<number>()
 
   /**
-   * Checks and renews the stamp on every volume of a running guest. @returns Whether any volume has passed to another
-   * VM.
+   * Checks and renews the stamp on every volume of a running guest.
+   * @returns Whether any volume has passed to another VM.
    */
   write(cluster: Cluster): boolean {
     let isHandedOn = false

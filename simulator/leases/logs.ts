@@ -64,7 +64,10 @@ export class Logs {
     log.electionMs = world.nowMs + ELECTION_MS.least + dice() * ELECTION_MS.range
   }
 
-  /** Commits a command. @returns The command's outcome, or undefined unless `leader` leads and reaches a majority. */
+  /**
+   * Commits a command.
+   * @returns The command's outcome, or undefined unless `leader` leads and reaches a majority.
+   */
   commit(leader: Machine, command: SiteCommand): Outcome<unknown> | undefined {
     const { log } = leader
     if (log.leader !== leader || !this.#hasMajority(leader)) return undefined

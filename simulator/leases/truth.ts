@@ -35,7 +35,10 @@ export class Truth {
     return this.#writes === 0
   }
 
-  /** Checks that at most one guest runs, and lets each running guest write. @throws Violation */
+  /**
+   * Checks that at most one guest runs, and lets each running guest write.
+   * @throws Violation
+   */
   check(): void {
     const { hosts, world } = this.#site
     if (this.#isForced && this.#isAgreed()) {
@@ -54,8 +57,9 @@ export class Truth {
   }
 
   /**
-   * Acknowledges a write to a disk. @returns The number of the write. @throws Violation if the disk lacks the last
-   * acknowledged write.
+   * Acknowledges a write to a disk.
+   * @returns The number of the write.
+   * @throws Violation if the disk lacks the last acknowledged write.
    */
   acknowledge({ name }: Machine, { last }: Disk): number {
     if (!this.#isForced && last !== (this.#acknowledged ?? last))

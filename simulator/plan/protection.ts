@@ -12,8 +12,8 @@ const LAN = /^(lan|local|yes|true)$/i
 const NONE = /^(|none|no|false)$/i
 
 /**
- * Validates the protection of one `vms` entry. @returns A function that gives the protection of the entry's VM at a
- * site.
+ * Validates the protection of one `vms` entry.
+ * @returns A function that gives the protection of the entry's VM at a site.
  */
 export function planProtection(
   { failover, protect }: MeshFile['vms'][number],

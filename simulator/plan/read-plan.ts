@@ -31,8 +31,8 @@ const CELLS_MAX = 400_000
 const FAULT = new Error('the plan has a fault')
 
 /**
- * Reads a plan from a file. @param path The file's path, relative to `cwd`. Paths of tables are relative to the file's
- * folder.
+ * Reads a plan from a file.
+ * @param path The file's path, relative to `cwd`. Paths of tables are relative to the file's folder.
  */
 export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   const files: { name: string; text: string }[] = []
@@ -50,7 +50,10 @@ export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
   }
 }
 
-/** Parses a plan from the text of mesh.yaml. @param read Returns the content of a table that the text names. */
+/**
+ * Parses a plan from the text of mesh.yaml.
+ * @param read Returns the content of a table that the text names.
+ */
 export function parsePlan(
   text: string | Uint8Array,
   file: string,

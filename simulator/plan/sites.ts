@@ -53,8 +53,8 @@ export class Places {
   }
 
   /**
-   * Returns the sites that these names refer to, without duplicates. @param path The path of the list in mesh.yaml, for
-   * errors.
+   * Returns the sites that these names refer to, without duplicates.
+   * @param path The path of the list in mesh.yaml, for errors.
    */
   findAll(names: readonly string[], path: Path, telling: Telling): number[] {
     const lists = names.map((typed, index) => {

@@ -46,7 +46,10 @@ export type Bug = {
 
 export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS, ...LEASE_BUGS, ...FLEET_BUGS]
 
-/** The source of a file with the bug in it. @throws Error when an edit does not apply exactly once. */
+/**
+ * The source of a file with the bug in it.
+ * @throws Error when an edit does not apply exactly once.
+ */
 export function plant(bug: Pick<Bug, 'edits' | 'id'>, file: string, source: string): string {
   return (bug.edits[file] ?? []).reduce((text, [find, replace]) => {
     const matches = [...text.matchAll(patternOf(find))]

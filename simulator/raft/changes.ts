@@ -15,8 +15,8 @@ import type { Member } from './member.ts'
 const VOTERS_AIMED_AT = 5
 
 /**
- * Proposes a random membership change to the group's leader. @returns A description of the change, or undefined if none
- * was proposed.
+ * Proposes a random membership change to the group's leader.
+ * @returns A description of the change, or undefined if none was proposed.
  */
 export function propose(group: Group, hosts: readonly Host[], dice: Random): string | undefined {
   const leaders = group.leaders().filter(({ host }) => !host.paused)

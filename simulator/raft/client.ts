@@ -160,7 +160,10 @@ export class Client {
     )
   }
 
-  /** Sends a request to a member. @param answered Gets the answer, or undefined when no answer came in time. */
+  /**
+   * Sends a request to a member.
+   * @param answered Gets the answer, or undefined when no answer came in time.
+   */
   #send(
     member: Member | undefined,
     ask: (member: Member, answered: (answer: Answer) => void) => void,

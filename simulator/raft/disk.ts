@@ -94,7 +94,10 @@ export class RaftDisk {
     return this.#slot(group).truth
   }
 
-  /** Simulates a power cut. @returns How many pending writes were lost. */
+  /**
+   * Simulates a power cut.
+   * @returns How many pending writes were lost.
+   */
   crash(tear: boolean): number {
     this.#flight++
     const pending = [...this.#flying, ...this.#waiting]
@@ -107,7 +110,10 @@ export class RaftDisk {
     return pending.length - kept
   }
 
-  /** Reads a group's log as a restarting peer does. @throws GodwitError DATA_CORRUPT when the log is damaged. */
+  /**
+   * Reads a group's log as a restarting peer does.
+   * @throws GodwitError DATA_CORRUPT when the log is damaged.
+   */
   recover(group: string): Recovered | undefined {
     const pairs = [...this.#slot(group).bytes].sort(([a], [b]) => (a < b ? -1 : 1))
     const store = { recovered: (prefix: string) => pairs.filter(([key]) => key.startsWith(prefix)) }
@@ -115,7 +121,10 @@ export class RaftDisk {
     return recover(store, group)
   }
 
-  /** Flips one bit of one record. @returns The key of the record, if there is one. */
+  /**
+   * Flips one bit of one record.
+   * @returns The key of the record, if there is one.
+   */
   flip(group: string): string | undefined {
     const { bytes } = this.#slot(group)
     if (bytes.size === 0) return undefined

@@ -100,7 +100,10 @@ export class Host {
     this.paused = true
   }
 
-  /** Resumes a suspended process. @param counts Whether the clock kept running during the suspension. */
+  /**
+   * Resumes a suspended process.
+   * @param counts Whether the clock kept running during the suspension.
+   */
   resume(counts: boolean): void {
     if (!this.paused) return
     this.paused = false
@@ -123,7 +126,10 @@ export class Host {
     if (this.#inbox.length < INBOX_MAX) this.#inbox.push(run)
   }
 
-  /** Cuts the host's power. @returns How many writes were lost. */
+  /**
+   * Cuts the host's power.
+   * @returns How many writes were lost.
+   */
   crash(tear: boolean): number {
     this.up = false
     this.paused = false

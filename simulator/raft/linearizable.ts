@@ -18,8 +18,8 @@ const WORLDS_MAX = 4_096
 export type Verdict = 'ok' | 'violation' | 'unknown'
 
 /**
- * Checks whether a register's history is linearizable. @returns The verdict, with the first operation whose return no
- * order explains, if there is one.
+ * Checks whether a register's history is linearizable.
+ * @returns The verdict, with the first operation whose return no order explains, if there is one.
  */
 export function linearizable(operations: readonly Done[]): { verdict: Verdict; at?: Done } {
   const seen = new Set(operations.map(({ found }) => found))

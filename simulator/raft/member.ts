@@ -124,7 +124,10 @@ export class Member {
     this.#writes.end()
   }
 
-  /** Restarts the member from its disk. @throws GodwitError DATA_CORRUPT */
+  /**
+   * Restarts the member from its disk.
+   * @throws GodwitError DATA_CORRUPT
+   */
   restart(): void {
     const recovered = this.host.disk.recover(this.group.name)
     this.life++
@@ -345,8 +348,9 @@ export class Member {
   }
 
   /**
-   * Restores the state machine from a snapshot. @returns False if the member's version cannot read the snapshot. The
-   * member then keeps its state, and applies nothing more until it restarts.
+   * Restores the state machine from a snapshot.
+   * @returns False if the member's version cannot read the snapshot. The member then keeps its state, and applies
+   * nothing more until it restarts.
    */
   #restore({ index, data }: Snapshot): boolean {
     try {

@@ -119,7 +119,10 @@ export class RaftNetwork {
     this.partition(hosts, isBlocked)
   }
 
-  /** Sends a message. @param arrive Runs at the arrival of each copy. */
+  /**
+   * Sends a message.
+   * @param arrive Runs at the arrival of each copy.
+   */
   send(from: number, to: number, arrive: () => void): void {
     this.sent++
     const link = this.link(from, to)

@@ -28,7 +28,10 @@ type RecoveringGroup = {
 /** The times from the end of faults until every group had a leader, and until every group had recovered, in µs. */
 export type Recovery = { readonly leaderUs: number; readonly recoveredUs: number }
 
-/** Runs until all groups have recovered. @throws Violation when that takes too long. */
+/**
+ * Runs until all groups have recovered.
+ * @throws Violation when that takes too long.
+ */
 export function recoverGroups(simulation: Simulation): Recovery {
   const { timeline, clients } = simulation
   const startUs = timeline.nowUs

@@ -25,8 +25,8 @@ export type RaftReport = {
 }
 
 /**
- * Runs a setup and returns its report. @param cpuMs Returns the CPU time that this thread has used so far. A simulation
- * reads no real clock itself.
+ * Runs a setup and returns its report.
+ * @param cpuMs Returns the CPU time that this thread has used so far. A simulation reads no real clock itself.
  */
 export function runSetup(setup: Setup, cpuMs: () => number): { report: RaftReport; simulation: Simulation } {
   const before = cpuMs()

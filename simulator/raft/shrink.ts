@@ -13,8 +13,8 @@ export type Shrunk = { readonly setup: Setup; readonly why: string; readonly tri
 const rule = (why: string): string => why.split(':')[0] ?? ''
 
 /**
- * Returns the smallest setup found that breaks the same rule. @param attempt Runs a setup, and returns when the run
- * ended and why it failed, which is empty if it passed.
+ * Returns the smallest setup found that breaks the same rule.
+ * @param attempt Runs a setup, and returns when the run ended and why it failed, which is empty if it passed.
  */
 export function shrink(
   setup: Setup,

@@ -85,8 +85,9 @@ export class Simulation {
   }
 
   /**
-   * Runs the safety and liveness phases, and checks the history. @param play Schedules events beside the planned
-   * faults. @throws Violation, or whatever a core throws.
+   * Runs the safety and liveness phases, and checks the history.
+   * @param play Schedules events beside the planned faults.
+   * @throws Violation, or whatever a core throws.
    */
   run(play?: (simulation: Simulation) => void): void {
     this.begin()

@@ -27,7 +27,10 @@ const ROWS_MAX = 200
 
 const SECONDS: Scale = { unit: 's', size: 1 }
 
-/** Returns the HTML page of a report. @param style The text of look.css and report.css. */
+/**
+ * Returns the HTML page of a report.
+ * @param style The text of look.css and report.css.
+ */
 export function reportPage(study: StudyResult, style: string): string {
   const groups = groupsOf(study.series)
   return page(

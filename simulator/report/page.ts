@@ -3,7 +3,8 @@ import { html, type Hole, Markup, put } from '../../node/endpoints/status/page/m
 
 /**
  * Wraps a body in an HTML page. Its content security policy keeps the page from loading or running anything, whatever a
- * site is called. @param style The text of look.css and report.css.
+ * site is called.
+ * @param style The text of look.css and report.css.
  */
 export function page(title: string, style: string, body: Markup): string {
   return put(

@@ -52,8 +52,8 @@ const STUDY = record({
 })
 
 /**
- * Parses the text of a study.json. Throws USAGE with the reason in one sentence. @param path The file's path, for error
- * messages.
+ * Parses the text of a study.json. Throws USAGE with the reason in one sentence.
+ * @param path The file's path, for error messages.
  */
 export function parseStudy(json: string, path: string): StudyResult {
   let value: unknown

@@ -43,7 +43,10 @@ export async function checkReportFolder(folder: string): Promise<void> {
   })
 }
 
-/** Writes the page of a comparison to a folder. @returns The path of the page. */
+/**
+ * Writes the page of a comparison to a folder.
+ * @returns The path of the page.
+ */
 export async function writeComparison(folder: string, comparison: Comparison): Promise<string> {
   await checkReportFolder(folder)
   await writeFiles(folder, [{ name: COMPARISON, text: comparePage(comparison, style()) }])

@@ -81,7 +81,10 @@ const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => v
   },
 }
 
-/** Injects a fault into a host. @returns A function that ends the fault. */
+/**
+ * Injects a fault into a host.
+ * @returns A function that ends the fault.
+ */
 type Fault = (host: SimHost, desk: Desk) => () => void
 
 const FAULTS: Readonly<Record<string, Fault>> = {

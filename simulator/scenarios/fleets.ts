@@ -199,7 +199,10 @@ function unsettled(
     : undefined
 }
 
-/** Checks that the outcome which the office has for each queued command is true. @throws Violation */
+/**
+ * Checks that the outcome which the office has for each queued command is true.
+ * @throws Violation
+ */
 function checkAnswers({ moment, office }: Stage, shops: readonly FleetSite[]): void {
   for (const { end, id } of office.node?.context.agreement.mesh.state.queue ?? []) {
     const times = shops.reduce((sum, { queued }) => sum + (queued.get(id)?.times ?? 0), 0)

@@ -35,7 +35,10 @@ type Struck = {
   readonly job: string
   readonly ends: readonly [SimHost, SimHost]
 }
-/** Injects a fault into a move. @returns A function that ends the fault. */
+/**
+ * Injects a fault into a move.
+ * @returns A function that ends the fault.
+ */
 type Strike = (struck: Struck, host: SimHost) => () => void
 
 const STRIKES = {

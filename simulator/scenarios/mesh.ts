@@ -95,7 +95,10 @@ export const mesh: Scenario = {
   },
 }
 
-/** Schedules the scenario's faults and moves. @returns The site that is cut off. */
+/**
+ * Schedules the scenario's faults and moves.
+ * @returns The site that is cut off.
+ */
 function nemesis(cluster: Cluster, operators: Operators, moment: (name: string) => void): string {
   const { world } = cluster
   const dice = world.random('nemesis')

@@ -40,7 +40,10 @@ type Desk = {
   readonly counted: Map<string, number>
 }
 
-/** An operator's command. @param name The name of the VM on which the command acts. */
+/**
+ * An operator's command.
+ * @param name The name of the VM on which the command acts.
+ */
 type Command = (desk: Desk, name: string) => void
 
 const COMMANDS: readonly Command[] = [

@@ -107,7 +107,10 @@ export class Scene {
     }
   }
 
-  /** Advances the simulation by `ms`. @throws Violation when an invariant does not hold after an event. */
+  /**
+   * Advances the simulation by `ms`.
+   * @throws Violation when an invariant does not hold after an event.
+   */
   run(ms: number): void {
     this.world.run(this.world.nowMs + ms, () => this.#guests.check())
   }

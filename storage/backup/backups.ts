@@ -86,7 +86,10 @@ export type Backups = {
   open(place: string, opening: Opening, done: Done<Opened>): void
   /** Returns the URL that an operator has given for the server of a bucket. */
   endpoint(place: string, done: Done<string | undefined>): void
-  /** Lists the backups in a repository. @param vm The id of a VM, or `undefined` for all VMs. */
+  /**
+   * Lists the backups in a repository.
+   * @param vm The id of a VM, or `undefined` for all VMs.
+   */
   list(place: string, vm: string | undefined, done: Done<Listing>): void
   /**
    * Writes a recovery point to the repository as a backup. The whole point must be in this peer's store, and stay there

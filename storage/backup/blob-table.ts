@@ -64,7 +64,10 @@ export class BlobTable {
   /** Patches whose base is in no pack so far. */
   #waiting: Row[] = []
 
-  /** Adds the blobs of these packs. @param addedBytes The number of bytes that sealing adds to a pack's table. */
+  /**
+   * Adds the blobs of these packs.
+   * @param addedBytes The number of bytes that sealing adds to a pack's table.
+   */
   addPacks(packs: readonly Pack[], addedBytes: number): void {
     this.#rows.reserve(packs.reduce((sum, { table }) => sum + (table?.length ?? 0), 0) / ENTRY_BYTES)
     for (const pack of packs) this.#addPack(pack, addedBytes)

@@ -81,8 +81,8 @@ export class BucketClient {
   }
 
   /**
-   * Sends a request with retries, and returns the response even if it has an error status. @throws GodwitError if the
-   * server cannot be reached.
+   * Sends a request with retries, and returns the response even if it has an error status.
+   * @throws GodwitError if the server cannot be reached.
    */
   async ask(question: Question): Promise<Answer> {
     const region = this.#region

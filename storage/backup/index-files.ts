@@ -54,8 +54,8 @@ export class IndexFiles {
   }
 
   /**
-   * Returns an index object from the cache, or downloads and caches it. @param download Returns `undefined` if the
-   * object is gone or damaged.
+   * Returns an index object from the cache, or downloads and caches it.
+   * @param download Returns `undefined` if the object is gone or damaged.
    */
   async read(name: string, download: () => Promise<Buffer | undefined>): Promise<IndexContent | undefined> {
     const path = join(this.#folder, basename(name))

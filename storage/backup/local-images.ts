@@ -31,8 +31,8 @@ export type LocalImages = {
 }
 
 /**
- * Implements `LocalImages` on this peer's stores. @param ended Signals that the child process has exited, which drops
- * all its drafts.
+ * Implements `LocalImages` on this peer's stores.
+ * @param ended Signals that the child process has exited, which drops all its drafts.
  */
 export function localImages({ chunks, manifests }: Stores, ended?: AbortSignal): LocalImages {
   const drafts = new Map<number, { readonly draft: ManifestDraft; readonly hold: Hold }>()

@@ -12,7 +12,10 @@ import { isFolder, type Listed, type Objects, unusable } from './objects.ts'
 import { randomName } from './repository.ts'
 
 export type Lock = {
-  /** Checks that the lock still exists. @throws GodwitError if another host has deleted the lock as stale. */
+  /**
+   * Checks that the lock still exists.
+   * @throws GodwitError if another host has deleted the lock as stale.
+   */
   confirm(): Promise<void>
   release(): Promise<void>
 }

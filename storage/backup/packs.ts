@@ -100,7 +100,10 @@ export class Packer {
     this.#repository = repository
   }
 
-  /** Adds a blob to the current pack. @param base The id of the chunk against which `frame` is a patch. */
+  /**
+   * Adds a blob to the current pack.
+   * @param base The id of the chunk against which `frame` is a patch.
+   */
   async add(id: Buffer, frame: Uint8Array, base?: Buffer): Promise<void> {
     const sealed = this.#repository.sealer.seal(labelOf(id, base), frame)
     this.#entries.push(

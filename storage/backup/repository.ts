@@ -147,7 +147,10 @@ export type Listing = {
   readonly unreadable: readonly string[]
 }
 
-/** Reads the records of a VM's backups. @param vm The id of the VM. Without it, the backups of all VMs are read. */
+/**
+ * Reads the records of a VM's backups.
+ * @param vm The id of the VM. Without it, the backups of all VMs are read.
+ */
 export async function readBackups(repository: Repository, vm?: string): Promise<Listing> {
   const listed = await repository.objects.list(vm === undefined ? 'points/' : `points/${vm}/`)
   const unreadable: string[] = []

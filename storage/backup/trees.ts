@@ -24,7 +24,10 @@ export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number 
   return ids
 }
 
-/** Returns the index row of a blob. @throws GodwitError BACKUP_DAMAGED if no pack has the blob. */
+/**
+ * Returns the index row of a blob.
+ * @throws GodwitError BACKUP_DAMAGED if no pack has the blob.
+ */
 export function rowOf({ index, repository }: Reader, id: Buffer): number {
   const row = index.blobs.find(id)
   if (row === -1)
@@ -32,7 +35,10 @@ export function rowOf({ index, repository }: Reader, id: Buffer): number {
   return row
 }
 
-/** Reads parts or groups of a manifest, and returns their content keyed by id in hex. @throws GodwitError BACKUP_DAMAGED */
+/**
+ * Reads parts or groups of a manifest, and returns their content keyed by id in hex.
+ * @throws GodwitError BACKUP_DAMAGED
+ */
 async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<string, Buffer>> {
   const nodes = new Map<string, Buffer>()
   // Even a manifest part may be stored as a patch, because a guest may have written a chunk with the same bytes.
@@ -46,7 +52,10 @@ async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<st
   return nodes
 }
 
-/** Reads one part or group of a manifest. @throws GodwitError BACKUP_DAMAGED */
+/**
+ * Reads one part or group of a manifest.
+ * @throws GodwitError BACKUP_DAMAGED
+ */
 export const readNode = async (reader: Reader, id: Buffer): Promise<Buffer> =>
   (await readNodes(reader, [id])).get(id.toString('hex')) as Buffer
 

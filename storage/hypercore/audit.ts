@@ -13,8 +13,8 @@ type Options = {
   /** A core that is open already. */
   readonly open?: { readonly boot: number; readonly core: Hypercore | undefined }
   /**
-   * Returns the public key with which the peer signs the journal of a boot. @throws if a copy has no key that the peer
-   * has signed.
+   * Returns the public key with which the peer signs the journal of a boot.
+   * @throws if a copy has no key that the peer has signed.
    */
   readonly keyOf: (boot: number, core: Hypercore) => Promise<Uint8Array>
 }

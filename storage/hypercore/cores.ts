@@ -51,8 +51,8 @@ type Search = {
 }
 
 /**
- * Returns up to `limit` recent entries that match the query, oldest first. @param open The core that is open already,
- * with its boot.
+ * Returns up to `limit` recent entries that match the query, oldest first.
+ * @param open The core that is open already, with its boot.
  */
 export async function newestIn(
   folder: string,
@@ -133,8 +133,8 @@ export const signBootKey = (seed: Uint8Array, boot: number, publicKey: Uint8Arra
   sign(null, claim(boot, publicKey), privateKey(seed))
 
 /**
- * Returns whether the peer has signed `publicKey` as the journal key of this boot. @param identity The public key of
- * the peer.
+ * Returns whether the peer has signed `publicKey` as the journal key of this boot.
+ * @param identity The public key of the peer.
  */
 export function isConfirmed(
   identity: Uint8Array,

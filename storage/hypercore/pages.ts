@@ -91,7 +91,10 @@ async function treePart(core: Hypercore, start: number): Promise<NonNullable<Pag
 /** The error for a peer that has signed a history that differs from the copy's. */
 export class OtherHistory extends Error {}
 
-/** Adds a page to a copy. @throws OtherHistory, or hypercore's own error if the page is not what the peer signed. */
+/**
+ * Adds a page to a copy.
+ * @throws OtherHistory, or hypercore's own error if the page is not what the peer signed.
+ */
 export async function addPage(core: Hypercore, { entries, first, tree }: Page): Promise<void> {
   const nothing = { fork: 0, block: null, hash: null, seek: null, upgrade: null, manifest: null }
   if (tree !== undefined && tree.start + tree.length > core.length) {

@@ -2,7 +2,10 @@
 import { failureOf, type Failure, GodwitError } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 
-/** Turns a call of a port into a promise. @throws GodwitError with the port's failure */
+/**
+ * Turns a call of a port into a promise.
+ * @throws GodwitError with the port's failure
+ */
 export const toPromise = <T>(call: (done: Done<T>) => void): Promise<T> =>
   new Promise((resolve, reject) => {
     call((outcome) => (outcome.ok ? resolve(outcome.value) : reject(new GodwitError(outcome.failure))))

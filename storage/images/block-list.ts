@@ -42,7 +42,10 @@ export function encodeListHead({ image, blocks, sum }: ListHead): Uint8Array {
   return head
 }
 
-/** Decodes the header of a block list. @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are. */
+/**
+ * Decodes the header of a block list.
+ * @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are.
+ */
 export function decodeListHead(encoded: Uint8Array): ListHead {
   const head = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)
   if (head.length !== LIST_HEAD_BYTES || head.readUInt32BE(0) !== MAGIC) return refuse('it is none')
@@ -63,8 +66,8 @@ export function encodeListTail(sketch: Sketch): Uint8Array {
 }
 
 /**
- * Decodes the sketch at the end of a block list. @throws GodwitError DATA_CORRUPT, and no other error, whatever the
- * bytes are.
+ * Decodes the sketch at the end of a block list.
+ * @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are.
  */
 export function decodeListTail(encoded: Uint8Array): Sketch {
   const tail = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)

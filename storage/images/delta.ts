@@ -38,8 +38,8 @@ export function encodeDelta(
 }
 
 /**
- * Decompresses a delta whose content has `bytes` bytes. @throws GodwitError FRAME_INVALID, and no other error, whatever
- * the frame is
+ * Decompresses a delta whose content has `bytes` bytes.
+ * @throws GodwitError FRAME_INVALID, and no other error, whatever the frame is
  */
 export function decodeDelta(frame: Uint8Array, bytes: number, dictionary: readonly Uint8Array[]): Uint8Array {
   if (bytes > BATCH_BYTES_MAX) return refuseDelta()

@@ -34,8 +34,9 @@ export type Piece = Extent & { readonly delta: number; readonly offset: number |
 export type DeltaLayout = { readonly head: Buffer; readonly pieces: Piece[]; readonly bytes: number }
 
 /**
- * Returns the layout of a delta. @param changed The changed extents, in any order and without overlaps. Each begins at
- * a block boundary, and ends at a block boundary or at the end of the disk.
+ * Returns the layout of a delta.
+ * @param changed The changed extents, in any order and without overlaps. Each begins at a block boundary, and ends at a
+ * block boundary or at the end of the disk.
  */
 export function layOutDelta(diskBytes: number, changed: readonly ChangedExtent[]): DeltaLayout {
   const extents = joined(changed.toSorted((a, b) => a.start - b.start))
@@ -52,7 +53,10 @@ export function layOutDelta(diskBytes: number, changed: readonly ChangedExtent[]
   return { head, ...parseDelta(head, diskBytes, 0) }
 }
 
-/** Returns the size of the header and the table, from the first DELTA_HEADER_BYTES. @throws GodwitError IMAGE_INVALID */
+/**
+ * Returns the size of the header and the table, from the first DELTA_HEADER_BYTES.
+ * @throws GodwitError IMAGE_INVALID
+ */
 export function deltaHeadBytes(header: Buffer): number {
   if (header.readUInt32BE(0) !== MAGIC || header.readUInt32BE(AT.version) !== VERSION)
     throw invalidDelta('it is not of a format that this version reads')
@@ -62,7 +66,8 @@ export function deltaHeadBytes(header: Buffer): number {
 }
 
 /**
- * Parses and checks a delta's header and table. @param delta The delta's number, which is recorded in each piece.
+ * Parses and checks a delta's header and table.
+ * @param delta The delta's number, which is recorded in each piece.
  * @throws GodwitError IMAGE_INVALID
  */
 export function parseDelta(head: Buffer, diskBytes: number, delta: number): Omit<DeltaLayout, 'head'> {

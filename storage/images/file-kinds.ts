@@ -217,7 +217,8 @@ export const CUT_SHORT = 'it is cut short: copy or download it again'
 
 /**
  * Returns a reason to refuse the file if it is a macOS disk image, which can begin with anything and is recognized by
- * its trailer. @param last The last SECTOR_BYTES of the file.
+ * its trailer.
+ * @param last The last SECTOR_BYTES of the file.
  */
 export const dmgFault = (last: Buffer): string | undefined =>
   last.length === SECTOR_BYTES && last.toString('latin1', 0, 4) === 'koly'

@@ -126,8 +126,8 @@ export class RunsDecoder {
 }
 
 /**
- * Decodes the disk's size from the header, the HEAD_BYTES before the runs. @throws GodwitError IMAGE_INVALID, and no
- * other error
+ * Decodes the disk's size from the header, the HEAD_BYTES before the runs.
+ * @throws GodwitError IMAGE_INVALID, and no other error
  */
 export function decodeHead(bytes: Buffer): DiskSize {
   if (bytes.length < HEAD_BYTES || bytes.readUInt32BE(0) !== MAGIC) return refuse('it is no manifest')
@@ -157,8 +157,8 @@ export function encodeGroup(
 }
 
 /**
- * Decodes the hashes of a group of `chunks` chunks. @throws GodwitError IMAGE_INVALID, and no other error, whatever the
- * bytes are
+ * Decodes the hashes of a group of `chunks` chunks.
+ * @throws GodwitError IMAGE_INVALID, and no other error, whatever the bytes are
  */
 export function decodeGroup(encoded: Uint8Array, chunks: number): Buffer {
   const hashes = Buffer.alloc(chunks * HASH_BYTES)

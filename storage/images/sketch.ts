@@ -98,7 +98,10 @@ export function encodeSketch({ shift, fingerprints }: Sketch): Uint8Array {
   return encoded
 }
 
-/** Decodes and validates a sketch. @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are. */
+/**
+ * Decodes and validates a sketch.
+ * @throws GodwitError FRAME_INVALID, and no other error, whatever the bytes are.
+ */
 export function decodeSketch(encoded: Uint8Array): Sketch {
   const [shift = 0] = encoded
   const list = encoded.subarray(1)

@@ -13,7 +13,10 @@ export function unpackChunk(frame: Uint8Array): Uint8Array | undefined {
   }
 }
 
-/** Unpacks a stored chunk without hashing it. @throws GodwitError CHUNK_CORRUPT */
+/**
+ * Unpacks a stored chunk without hashing it.
+ * @throws GodwitError CHUNK_CORRUPT
+ */
 export function storedContent({ id, frame }: StoredChunk): Uint8Array {
   const content = unpackChunk(frame)
   if (content === undefined) throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'the disk' })

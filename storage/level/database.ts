@@ -27,7 +27,10 @@ export type Database<K extends Key> = {
   page(gt: K, limit: number): Promise<(readonly [K, Uint8Array])[]>
   getMany(keys: readonly K[]): Promise<(Uint8Array | undefined)[]>
   hasMany(keys: readonly K[]): Promise<boolean[]>
-  /** Applies the changes atomically. Only one call may run at a time. @throws GodwitError DISK_FULL, IO */
+  /**
+   * Applies the changes atomically. Only one call may run at a time.
+   * @throws GodwitError DISK_FULL, IO
+   */
   batch(changes: readonly Change<K>[], sync: boolean): Promise<void>
   close(): Promise<void>
 }

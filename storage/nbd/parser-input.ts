@@ -11,7 +11,10 @@ export class ParserInput {
     this.#next()
   }
 
-  /** Passes received bytes to the parser. @throws the parser's error, after which `feed` must not be called again. */
+  /**
+   * Passes received bytes to the parser.
+   * @throws the parser's error, after which `feed` must not be called again.
+   */
   feed(data: Uint8Array): void {
     for (let at = 0; at < data.length;) {
       const part = data.subarray(at, at + this.#wanted.length - this.#filled)

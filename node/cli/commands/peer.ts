@@ -200,7 +200,10 @@ async function drain(session: Session): Promise<number> {
 const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
   (await session.get('vm.list')).filter(({ hostId }) => hostId === peer)
 
-/** Asks about each move as `vm move --dry-run` does. @returns The exit status: 7 if some VMs would stay. */
+/**
+ * Asks about each move as `vm move --dry-run` does.
+ * @returns The exit status: 7 if some VMs would stay.
+ */
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
   let count = here.length

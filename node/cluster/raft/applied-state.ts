@@ -69,7 +69,10 @@ export class AppliedState<State, Command> {
     this.#hooks.feed({ kind: 'applied', index: this.index })
   }
 
-  /** Replaces the whole state. @throws GodwitError when the snapshot cannot be read. */
+  /**
+   * Replaces the whole state.
+   * @throws GodwitError when the snapshot cannot be read.
+   */
   restore(snapshot: Snapshot): void {
     const envelope = this.#decoded(snapshot.data)
     if (typeof envelope === 'number') return this.#halt(envelope)

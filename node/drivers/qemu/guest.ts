@@ -558,7 +558,10 @@ export class Guest {
       await this.#served.switch(this.#qmp)
   }
 
-  /** Resolves when the guest has shut down. @throws GodwitError TIMEOUT when it has not after `graceMs`. */
+  /**
+   * Resolves when the guest has shut down.
+   * @throws GodwitError TIMEOUT when it has not after `graceMs`.
+   */
   async powerOff(graceMs: number): Promise<void> {
     this.#refuseDuringMove()
     await this.#preempt?.('its shutdown')

@@ -25,8 +25,8 @@ export class Takeovers {
   }
 
   /**
-   * Flags armed VMs that have not started in time after a takeover. @param isCalm Returns whether `host` has had no
-   * fault since `sinceMs`.
+   * Flags armed VMs that have not started in time after a takeover.
+   * @param isCalm Returns whether `host` has had no fault since `sinceMs`.
    */
   look(isCalm: (host: SimHost, sinceMs: number) => boolean): void {
     const shops = this.#shops

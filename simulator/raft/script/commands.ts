@@ -98,7 +98,10 @@ const COMMANDS: Readonly<Record<string, Perform>> = {
   },
 }
 
-/** Performs one command of a script. @returns The command's output, or `ok` if it printed nothing. */
+/**
+ * Performs one command of a script.
+ * @returns The command's output, or `ok` if it printed nothing.
+ */
 export function performInteraction(group: Group, command: Command): string {
   group.output.length = 0
   const perform = Object.hasOwn(COMMANDS, command.name) ? COMMANDS[command.name] : undefined

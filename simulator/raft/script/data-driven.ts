@@ -34,7 +34,10 @@ export type Run = {
   readonly text: string
 }
 
-/** Runs the commands of a script in turn. @throws Error when the script cannot be read; its message names the line. */
+/**
+ * Runs the commands of a script in turn.
+ * @throws Error when the script cannot be read; its message names the line.
+ */
 export function runScript(text: string, perform: (command: Command) => string): Run {
   const lines = new Lines(text)
   const steps: Step[] = []

@@ -111,7 +111,10 @@ export class BaseWriter {
     if (this.#places.count === 0) await this.#file.datasync()
   }
 
-  /** Writes the whole file. @param ahead The locations of the chunks that are stored before the whole image has arrived. */
+  /**
+   * Writes the whole file.
+   * @param ahead The locations of the chunks that are stored before the whole image has arrived.
+   */
   async write(ahead?: AsyncIterable<Buffer>): Promise<void> {
     await this.#file.truncate(this.#order.bytes)
     if (ahead !== undefined) await this.#writeAhead(ahead)

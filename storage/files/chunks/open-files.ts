@@ -3,7 +3,10 @@ import { open, type FileHandle } from 'node:fs/promises'
 import { readAround } from '../system/bad-sectors.ts'
 
 export type OpenFiles = {
-  /** Fills `buffer`, with zeros for a bad sector and past the file's end. @returns Whether the file exists. */
+  /**
+   * Fills `buffer`, with zeros for a bad sector and past the file's end.
+   * @returns Whether the file exists.
+   */
   read(number: number, buffer: Uint8Array, position: number): Promise<boolean>
   /** Drops a deleted file from the cache. Reads in progress finish, and later reads try to open the file again. */
   forget(number: number): Promise<void>

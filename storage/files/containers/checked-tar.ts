@@ -61,8 +61,8 @@ export async function copyTar(
 const FILLING_BYTES_MAX = 16 * 1024 ** 2
 
 /**
- * Copies a stream to a file in the workspace, and returns its digest and size. @param read A function that inspects the
- * stream, and must consume all of it.
+ * Copies a stream to a file in the workspace, and returns its digest and size.
+ * @param read A function that inspects the stream, and must consume all of it.
  */
 export async function copy(
   work: Workspace,

@@ -51,8 +51,8 @@ const EROFS = ['--quiet', '-U00000000-0000-0000-0000-000000000001', '-Enoinline_
 const SOURCE_DATE_EPOCH = '4102444800'
 
 /**
- * Converts a container to an image file, and leaves no files behind if it fails. @param source An archive, or
- * `docker://…`
+ * Converts a container to an image file, and leaves no files behind if it fails.
+ * @param source An archive, or `docker://…`
  */
 export async function convert(
   scratch: string,

@@ -5,8 +5,8 @@ import { type ContainerSettings, decodeSettings, SETTINGS_BYTES } from '../../im
 import { openContent } from '../export/image-content.ts'
 
 /**
- * Returns the container settings at the end of an image. @throws GodwitError IMAGE_INVALID if the image has no
- * settings, CHUNK_MISSING if its end is not on this peer.
+ * Returns the container settings at the end of an image.
+ * @throws GodwitError IMAGE_INVALID if the image has no settings, CHUNK_MISSING if its end is not on this peer.
  */
 export async function readSettings(
   stores: Parameters<typeof openContent>[0],

@@ -66,8 +66,8 @@ const MACHINES = new Map<number, ContainerArch>([
 ])
 
 /**
- * Returns the settings for running a root file system. @param otherwise The architecture to assume if the file system's
- * programs do not reveal it.
+ * Returns the settings for running a root file system.
+ * @param otherwise The architecture to assume if the file system's programs do not reveal it.
  */
 export async function systemIn(root: string, otherwise: ContainerArch): Promise<RunSettings> {
   const init = await fileInside(root, INIT)

@@ -70,8 +70,8 @@ export class Workspace {
   }
 
   /**
-   * Checks that `bytes` more fit on the disk. @throws GodwitError DISK_FULL if they would use up the reserve, because
-   * guests write to this disk too.
+   * Checks that `bytes` more fit on the disk.
+   * @throws GodwitError DISK_FULL if they would use up the reserve, because guests write to this disk too.
    */
   async needs(bytes: number): Promise<void> {
     const { bavail, blocks, bsize, ffree, files } = await statfs(this.#folder)

@@ -22,8 +22,8 @@ type Options = Pick<ImportOptions, 'onProgress' | 'pace' | 'signal'> & {
 }
 
 /**
- * Stores a delta with the given layout in the chunk store. @param read Reads the disk from which the delta's blocks
- * come.
+ * Stores a delta with the given layout in the chunk store.
+ * @param read Reads the disk from which the delta's blocks come.
  */
 export async function storeDelta(
   layout: DeltaLayout,
@@ -48,8 +48,8 @@ export async function storeDelta(
 }
 
 /**
- * Joins `deltas` into one delta that has the same effect as applying them in order. @throws GodwitError CHUNK_MISSING,
- * IMAGE_INVALID
+ * Joins `deltas` into one delta that has the same effect as applying them in order.
+ * @throws GodwitError CHUNK_MISSING, IMAGE_INVALID
  */
 export async function joinDeltas(
   deltas: DiskState,

@@ -13,8 +13,8 @@ import type { Stores } from '../import/ingest.ts'
 type Sources = Stores & { readonly lists: BlockLists }
 
 /**
- * Returns a damaged chunk with its bad blocks zeroed. @param onSkipped Receives each extent of the disk that was
- * zeroed.
+ * Returns a damaged chunk with its bad blocks zeroed.
+ * @param onSkipped Receives each extent of the disk that was zeroed.
  */
 export async function soundBlocksOf(
   sources: Sources,

@@ -8,8 +8,9 @@ import { fileFailure } from '../system/durable.ts'
 import { runToEnd } from '../workers/subprocess.ts'
 
 /**
- * Verifies a file's checksum. @param checksum `sha256:HEX` or `sha512:HEX`. @throws GodwitError IMAGE_INVALID with both
- * sums when they differ
+ * Verifies a file's checksum.
+ * @param checksum `sha256:HEX` or `sha512:HEX`.
+ * @throws GodwitError IMAGE_INVALID with both sums when they differ
  */
 export async function checksumOf(
   path: string,

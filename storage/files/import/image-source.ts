@@ -64,14 +64,20 @@ export type Claimed = {
   readonly container?: ContainerImage | undefined
   /** Notes to show to the operator. */
   readonly notes: readonly string[]
-  /** Checks the source after it was read. @throws GodwitError if the source changed meanwhile, or its end is damaged. */
+  /**
+   * Checks the source after it was read.
+   * @throws GodwitError if the source changed meanwhile, or its end is damaged.
+   */
   readonly confirm: () => Promise<void>
   release(): Promise<void>
 }
 
 const NOTHING = (): Promise<void> => Promise.resolve()
 
-/** Checks and opens the source of an image, and finds the disk in it. @throws GodwitError IMAGE_INVALID with the reason. */
+/**
+ * Checks and opens the source of an image, and finds the disk in it.
+ * @throws GodwitError IMAGE_INVALID with the reason.
+ */
 export async function claim(
   path: string,
   terms: SourceTerms,
@@ -161,7 +167,10 @@ class Opening {
     return this.#inFile(file, path, { start: 0, length: before.size }, 0)
   }
 
-  /** Finds the disk in a part of a file. @param depth The number of compression layers and archives around that part. */
+  /**
+   * Finds the disk in a part of a file.
+   * @param depth The number of compression layers and archives around that part.
+   */
   async #inFile(file: FileHandle, path: string, part: Extent, depth: number): Promise<Claimed['source']> {
     const head = await readAt(file, part.start, Math.min(HEAD_BYTES, part.length))
     const kind = inspect(this.#terms.format, head, part.length)
@@ -334,8 +343,8 @@ class Opening {
   }
 
   /**
-   * Returns the archive member that is the disk. @param isStream Whether the archive is a stream, in which case the
-   * search stops at the first disk.
+   * Returns the archive member that is the disk.
+   * @param isStream Whether the archive is a stream, in which case the search stops at the first disk.
    */
   async #chosen(
     members: AsyncGenerator<Member>,

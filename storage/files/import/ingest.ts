@@ -242,7 +242,8 @@ async function ingest(
 
 /**
  * Checks that the store has all chunks of a new image. If its base image was deleted meanwhile, garbage collection may
- * have removed the chunks that were not read. @throws GodwitError CHUNK_MISSING
+ * have removed the chunks that were not read.
+ * @throws GodwitError CHUNK_MISSING
  */
 async function confirmChunks(manifest: Manifest, chunks: Stores['chunks']): Promise<void> {
   const count = chunkCount(manifest)

@@ -23,7 +23,10 @@ function headOf(length: number): Uint8Array {
   return head
 }
 
-/** Yields the data of a framed stream. @throws Error `early` when the last frame is missing. */
+/**
+ * Yields the data of a framed stream.
+ * @throws Error `early` when the last frame is missing.
+ */
 export async function* unframed(from: Parts, early: Error): Parts {
   const frames = new ByteStream(from)
   for (;;) {

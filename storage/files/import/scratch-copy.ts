@@ -18,8 +18,9 @@ let serial = 0
 export type ScratchCopy = { readonly path: string; readonly close: () => Promise<void> }
 
 /**
- * Copies a stream to a temporary file. @throws GodwitError DISK_FULL while the disk still has its reserve, because
- * other programs and guests write to it too.
+ * Copies a stream to a temporary file.
+ * @throws GodwitError DISK_FULL while the disk still has its reserve, because other programs and guests write to it
+ * too.
  */
 export async function copyToScratch(
   folder: string,

@@ -31,7 +31,10 @@ type Given = {
 
 let serial = 0
 
-/** Imports a raw disk from a stream. @param folder The folder for the temporary file of chunk hashes. */
+/**
+ * Imports a raw disk from a stream.
+ * @param folder The folder for the temporary file of chunk hashes.
+ */
 export async function ingestStream(
   given: Given,
   stores: Stores,

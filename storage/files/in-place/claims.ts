@@ -26,7 +26,10 @@ export class Claims {
   readonly #pool: string | undefined
   readonly #needed: Needed
 
-  /** Returns the claims for one pool. @param folder The folder of the store's hard links in that pool (held-files.ts). */
+  /**
+   * Returns the claims for one pool.
+   * @param folder The folder of the store's hard links in that pool (held-files.ts).
+   */
   static async of(store: CollectionPorts, folder: string, needed: Needed): Promise<Claims> {
     for (const chunks of [needed.own, needed.others]) await keepBases(store, chunks)
     return new Claims(store, folder, needed)

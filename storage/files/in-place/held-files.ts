@@ -152,7 +152,10 @@ export class HeldFiles {
     return file
   }
 
-  /** Reads a range of a held file without verifying the content. @throws GodwitError IO when the file is absent. */
+  /**
+   * Reads a range of a held file without verifying the content.
+   * @throws GodwitError IO when the file is absent.
+   */
   async read(number: number, position: number, length: number): Promise<ReadPart> {
     const file = this.#files.get(number)
     if (file === undefined)

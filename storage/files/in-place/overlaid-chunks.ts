@@ -77,8 +77,9 @@ export function runsOf(chunks: readonly ChunkAt[]): (Extent & { readonly offset:
 }
 
 /**
- * Reads chunks of the base with the overlay on top. @throws An error with the code EIO at a bad sector. The caller then
- * reads around that sector (../system/bad-sectors.ts).
+ * Reads chunks of the base with the overlay on top.
+ * @throws An error with the code EIO at a bad sector. The caller then reads around that sector
+ * (../system/bad-sectors.ts).
  */
 export function readOverlaid({ base, overlay }: Overlaid, into: Uint8Array): void {
   readParts(base, into)

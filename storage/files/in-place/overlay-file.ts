@@ -54,8 +54,8 @@ export class OverlayFile implements AsyncDisposable {
   readonly #l1: Buffer
 
   /**
-   * Opens an overlay, and reads its header and L1 table. @throws GodwitError UNSUPPORTED for a file that Godwit has not
-   * made; DATA_CORRUPT.
+   * Opens an overlay, and reads its header and L1 table.
+   * @throws GodwitError UNSUPPORTED for a file that Godwit has not made; DATA_CORRUPT.
    */
   static async open(path: string, flags: 'r' | 'r+' = 'r'): Promise<OverlayFile> {
     const file = await open(path, flags)
@@ -98,8 +98,8 @@ export class OverlayFile implements AsyncDisposable {
   }
 
   /**
-   * Yields the extents that the overlay has in a range of the disk, in ascending order. @throws GodwitError UNSUPPORTED
-   * at a compressed cluster.
+   * Yields the extents that the overlay has in a range of the disk, in ascending order.
+   * @throws GodwitError UNSUPPORTED at a compressed cluster.
    */
   async *pieces({ start, length }: Extent = { start: 0, length: this.bytes }): AsyncGenerator<Piece> {
     const end = Math.min(start + length, this.bytes)
@@ -241,8 +241,8 @@ const offsetIn = (table: Buffer, at: number): number =>
   (table.readUInt32BE(at) & 0x1f_ffff) * 2 ** 32 + ((table.readUInt32BE(at + 4) & ~0x1ff) >>> 0)
 
 /**
- * Reads the header or the L1 table. Bytes beyond the end of the file read as zeros. @throws GodwitError DATA_CORRUPT at
- * a bad sector.
+ * Reads the header or the L1 table. Bytes beyond the end of the file read as zeros.
+ * @throws GodwitError DATA_CORRUPT at a bad sector.
  */
 async function readPart(file: FileHandle, path: string, position: number, length: number): Promise<Buffer> {
   const { content, unreadable } = await readAt(file, position, length)

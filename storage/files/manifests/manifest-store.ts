@@ -68,7 +68,10 @@ const READ_BYTES = 256 * 1024
 /** The number of parts that are read before yielding to the event loop, which takes about a millisecond. */
 const WALK_PARTS = 64
 
-/** Opens the manifest store in `folder`. @param chunks The folder of the chunks to which these manifests refer. */
+/**
+ * Opens the manifest store in `folder`.
+ * @param chunks The folder of the chunks to which these manifests refer.
+ */
 export async function openManifestStore(folder: string, chunks?: string): Promise<Outcome<ManifestStore>> {
   try {
     const images = await namesIn(folder, FILE, (file) => file.endsWith(PARTIAL))

@@ -81,7 +81,10 @@ export class SharedDraft {
     this.#changed.set(part, this.#store(page))
   }
 
-  /** Computes the tree, and syncs its pages. @throws GodwitError IMAGE_INVALID when the result is not `image` */
+  /**
+   * Computes the tree, and syncs its pages.
+   * @throws GodwitError IMAGE_INVALID when the result is not `image`
+   */
   async seal(image: ImageId | undefined): Promise<SharedHead> {
     const { hashes } = this.#base
     const tops = new Uint8Array(hashes.tops)

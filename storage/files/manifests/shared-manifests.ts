@@ -68,8 +68,8 @@ export const sharedPages = (
 })
 
 /**
- * Returns the slots in a group's table: first the slot of its leaves, then the slots of its parts. @throws GodwitError
- * DATA_CORRUPT or IO
+ * Returns the slots in a group's table: first the slot of its leaves, then the slots of its parts.
+ * @throws GodwitError DATA_CORRUPT or IO
  */
 export function readTable(file: PartFile, table: number): number[] {
   const bytes = file.read(table, Buffer.allocUnsafe(TABLE_BYTES))
@@ -80,7 +80,10 @@ export function readTable(file: PartFile, table: number): number[] {
 
 export const encodeTable = (slots: readonly number[]): Buffer => sealed(encodeSlots(slots))
 
-/** Adds a reference to each table, or to none if it throws. @throws GodwitError DATA_CORRUPT or IO */
+/**
+ * Adds a reference to each table, or to none if it throws.
+ * @throws GodwitError DATA_CORRUPT or IO
+ */
 export function retainTables(file: PartFile, tables: readonly number[]): void {
   const unused = tables.filter((table) => table !== 0 && !file.isUsed(table))
   for (const slots of unused.map((table) => readTable(file, table)))

@@ -21,7 +21,10 @@ export async function readAt(file: FileHandle, position: number, length: number)
   return { content, unreadable: await readAround(file, position, content) }
 }
 
-/** Fills `into`, with zeros for what is unreadable or past the end of the file. @returns The unreadable parts of `into`. */
+/**
+ * Fills `into`, with zeros for what is unreadable or past the end of the file.
+ * @returns The unreadable parts of `into`.
+ */
 export async function readAround(file: FileHandle, position: number, into: Uint8Array): Promise<Extent[]> {
   try {
     into.fill(0, await readFully(file, position, into))

@@ -6,8 +6,8 @@ import type { ByteStream } from '../import/byte-stream.ts'
 const PART_BYTES = 1024 * 1024
 
 /**
- * Writes the stream in parts of 1 MiB, and skips parts of zeros. @param before Called before each part, with the part's
- * number.
+ * Writes the stream in parts of 1 MiB, and skips parts of zeros.
+ * @param before Called before each part, with the part's number.
  */
 export async function writeWithHoles(
   file: FileHandle,

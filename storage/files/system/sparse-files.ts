@@ -51,8 +51,8 @@ export async function punchHoles(
 }
 
 /**
- * Copies files with their holes, times and hard links to each other, without syncing them. @param to A folder, or the
- * new name of one file.
+ * Copies files with their holes, times and hard links to each other, without syncing them.
+ * @param to A folder, or the new name of one file.
  */
 export async function copySparse(files: readonly string[], to: string, signal?: AbortSignal): Promise<void> {
   const argv = [

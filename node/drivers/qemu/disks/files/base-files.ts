@@ -166,7 +166,10 @@ export class BaseFiles {
     return this.#socket(image)
   }
 
-  /** Resolves when the file is complete. @throws GodwitError as `open`; TIMEOUT when it has not grown for STALL_MS. */
+  /**
+   * Resolves when the file is complete.
+   * @throws GodwitError as `open`; TIMEOUT when it has not grown for STALL_MS.
+   */
   async complete(image: ImageId, onProgress: OnProgress): Promise<void> {
     let last = { bytes: 0, atMs: performance.now() }
     while ((await this.open(image, true, onProgress)) !== undefined) {
