@@ -1,5 +1,5 @@
 /** What people read about each failure of errors.ts: a sentence, and what to type next. docs/reference/errors.md is printed from RULES. */
-import type { Code, Failure, Place } from './errors.ts'
+import type { Code, Failure, FilePosition } from './errors.ts'
 import type { Spelled } from './phrases.ts'
 
 export type Rule<C extends Code> = {
@@ -33,7 +33,7 @@ function size(bytes: number): string {
 }
 /** No timeout for a peer is shorter than this, so a quicker failure means that the connection failed. */
 const QUICK_MS = 500
-const at = (place: Place): string => `${place.file}:${place.line}:${place.column}: ${place.key}`
+const at = (place: FilePosition): string => `${place.file}:${place.line}:${place.column}: ${place.key}`
 
 /** Descriptions of the peers that may send a request or a proposal, for the message of FORBIDDEN. */
 const ALLOWED: Readonly<Record<string, string>> = {

@@ -6,7 +6,7 @@ import { RULES, type Rule } from './error-rules.ts'
 import { spelled, type Words } from './phrases.ts'
 
 /** The position of a mistake in a configuration file or a VM spec. */
-export type Place = { file: string; line: number; column: number; key: string }
+export type FilePosition = { file: string; line: number; column: number; key: string }
 
 export type Failure =
   // Frames and peers
@@ -29,8 +29,8 @@ export type Failure =
   | { code: 'TIMEOUT'; what: string; afterMs: number; next?: string }
   // Commands, configuration and specs
   | { code: 'USAGE'; why: string; next?: string }
-  | ({ code: 'CONFIG_INVALID'; why: string } & Place)
-  | ({ code: 'SPEC_INVALID'; why: string } & Place)
+  | ({ code: 'CONFIG_INVALID'; why: string } & FilePosition)
+  | ({ code: 'SPEC_INVALID'; why: string } & FilePosition)
   /** `check` is the command to type next. For a job it is set if a command has seen that job before. */
   | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
   | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }

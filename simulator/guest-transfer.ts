@@ -61,7 +61,7 @@ function inFlight(world: World): Map<string, LateWrites> {
   return writes
 }
 
-type Terms = {
+type TransferParts = {
   readonly name: string
   readonly engine: Engine
   readonly hypervisor: SimHypervisor
@@ -70,7 +70,7 @@ type Terms = {
 
 export function simGuestTransfer(
   world: World,
-  { engine, name, hypervisor, transport }: Terms,
+  { engine, name, hypervisor, transport }: TransferParts,
 ): GuestTransfer {
   const random = world.random(`guest transfer ${name} ${world.nowMs}`)
   transport.serve(PROTOCOL, {

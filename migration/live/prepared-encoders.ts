@@ -12,17 +12,17 @@ const KEPT_MS = 60_000
 
 type Encoder = Promise<Remote<GuestEncoder>>
 /** The options with which an encoder was opened. */
-type Terms = { readonly images: readonly ImageId[]; readonly known: PackedVersions | undefined }
+type EncoderInputs = { readonly images: readonly ImageId[]; readonly known: PackedVersions | undefined }
 
 export class PreparedEncoders {
   readonly #clock: Clock
-  readonly #prepared = new Map<VmId, Terms & { readonly encoder: Encoder; readonly end: Timer }>()
+  readonly #prepared = new Map<VmId, EncoderInputs & { readonly encoder: Encoder; readonly end: Timer }>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  keep(vm: VmId, terms: Terms, encoder: Encoder): void {
+  keep(vm: VmId, terms: EncoderInputs, encoder: Encoder): void {
     this.#close(vm)
     // A failure to open the encoder is reported to the migration stream that takes the encoder.
     encoder.catch(() => {})
@@ -33,7 +33,7 @@ export class PreparedEncoders {
    * Hands out the VM's prepared encoder if it was opened with exactly these options. Otherwise closes it and returns
    * undefined.
    */
-  take(vm: VmId, { images, known }: Terms): Encoder | undefined {
+  take(vm: VmId, { images, known }: EncoderInputs): Encoder | undefined {
     const prepared = this.#prepared.get(vm)
     if (prepared === undefined || prepared.known !== known || prepared.images.join() !== images.join()) {
       this.#close(vm)

@@ -89,7 +89,7 @@ type BlockSource = {
   heardMs: number
 }
 
-type Terms = {
+type BlockFetchOptions = {
   /** How long each end may take to make missing block lists. */
   readonly patienceMs: number
   /** An earlier image of the disk, which is then the only base; neither end needs a list. */
@@ -125,7 +125,7 @@ export class BlockFetch {
 
   constructor(
     manifest: Manifest,
-    { patienceMs, earlier, isMove }: Terms,
+    { patienceMs, earlier, isMove }: BlockFetchOptions,
     ports: BasePorts & { readonly clock: Clock },
     callbacks: Callbacks,
   ) {

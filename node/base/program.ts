@@ -8,7 +8,7 @@ const ERRORS_LENGTH_MAX = 1_024
 /** The environment variables that a program inherits. Other variables may hold secrets of this peer. */
 const PASSED = ['PATH', 'HOME', 'LANG', 'TZ'] as const
 
-type Terms = {
+type ProgramOptions = {
   readonly input?: string
   readonly cwd?: string
   readonly env?: NodeJS.ProcessEnv
@@ -32,7 +32,7 @@ type Terms = {
  * Runs a program and resolves with its standard output. Rejects unless it exits with status 0. The error has a `cause`
  * if the program could not be started.
  */
-export async function runProgram(argv: readonly string[], terms: Terms = {}): Promise<string> {
+export async function runProgram(argv: readonly string[], terms: ProgramOptions = {}): Promise<string> {
   const { errorLine, output, status } = await runForStatus(argv, terms)
   if (status !== 0) throw new Error(errorLine || `it ended with status ${status}`)
   return output
@@ -41,7 +41,7 @@ export async function runProgram(argv: readonly string[], terms: Terms = {}): Pr
 /** Runs a program as `runProgram` does, but resolves for any exit status. */
 export async function runForStatus(
   argv: readonly string[],
-  terms: Terms,
+  terms: ProgramOptions,
 ): Promise<{ status: number; output: string; errorLine: string }> {
   const { env, hasOwnGroup, outputBytesMax = 0, quotesErrors, timeoutMs = RUN_MS, ...rest } = terms
   const passed = Object.fromEntries(PASSED.map((name) => [name, process.env[name]]))

@@ -6,7 +6,7 @@ import { chmodSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { dirname, join } from 'node:path'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { makeFolder } from '../../storage/files/system/folders.ts'
-import type { Place } from '../features/mesh/operators.ts'
+import type { OperatorEndpoint } from '../features/mesh/operators.ts'
 import { usage } from './failures.ts'
 import type { Io } from './invocation.ts'
 
@@ -17,7 +17,7 @@ export type Login = {
   readonly name: string
   /** This machine's private key, as Base64 of libp2p's protobuf encoding. */
   readonly privateKey: string
-  readonly peers: readonly Place[]
+  readonly peers: readonly OperatorEndpoint[]
   /** Id of the peer that has admitted this machine. Commands go there unless --peer names another. */
   readonly home?: string
 }

@@ -8,7 +8,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { decodeToken } from '../../protocols/join/token.ts'
 import type { Purpose } from '../../protocols/libp2p/operator-port.ts'
 import { connectControl, onlyAnswer } from '../endpoints/control/client.ts'
-import type { Place, Welcome } from '../features/mesh/operators.ts'
+import type { OperatorEndpoint, Welcome } from '../features/mesh/operators.ts'
 import { VERSION } from '../base/version.ts'
 import { usage } from './failures.ts'
 import type { Io } from './invocation.ts'
@@ -129,7 +129,7 @@ export class Remote {
       const answered = await client.value.ask('operator.places', {}, DIAL_MS_MAX)
       client.value.close()
       if (!answered.ok) continue
-      const now = { ...known, peers: answered.value.value as Place[] }
+      const now = { ...known, peers: answered.value.value as OperatorEndpoint[] }
       return JSON.stringify(now) === JSON.stringify(known) ? undefined : now
     }
     return undefined

@@ -14,14 +14,14 @@ import type { Io } from './invocation.ts'
 import type { Remote } from './remote.ts'
 import { must } from '../../protocols/outcome.ts'
 
-type Place = {
+type PeerLocation = {
   readonly socket: Endpoint
   readonly dataDir: string
   /** The fallback socket for users who may not open `socket`. Absent if the user named a socket. */
   readonly viewerSocket?: string
 }
 
-export async function locate(flags: Flags, io: Io): Promise<Place> {
+export async function locate(flags: Flags, io: Io): Promise<PeerLocation> {
   const remote = await remoteOf(io)
   // A remote peer's data folder is not on this machine, so `/` is a placeholder.
   return remote === undefined ? locateHere(flags, io) : { socket: remote, dataDir: '/' }
@@ -35,7 +35,7 @@ export async function remoteOf(io: Io): Promise<Remote | undefined> {
   return new Named(io, host)
 }
 
-async function locateHere(flags: Flags, { cwd, env }: Io): Promise<Place> {
+async function locateHere(flags: Flags, { cwd, env }: Io): Promise<PeerLocation> {
   const said = (flag: string, variable: string): string | undefined => {
     const text = flags[flag] ?? (env[variable] || undefined)
     return typeof text === 'string' ? resolve(cwd, withHome(text, env)) : undefined
@@ -78,7 +78,7 @@ function mayMoveSocket(file: string): boolean {
  * socket. Returns undefined if the file has changed since the peer started, because it may then have a mistake that
  * parsing would report.
  */
-function runningPeerOf(file: string): Place | undefined {
+function runningPeerOf(file: string): PeerLocation | undefined {
   try {
     const stats = statSync(file)
     // A pipe is not read here, because it can be read only once.
@@ -98,9 +98,9 @@ function runningPeerOf(file: string): Place | undefined {
  * Finds the host's system-wide peer, for a user who runs no peer. The socket's permissions decide whether this user may
  * use it.
  */
-async function peerOfRoot(env: Io['env']): Promise<Place | undefined> {
+async function peerOfRoot(env: Io['env']): Promise<PeerLocation | undefined> {
   const dataDir = defaultDataDir(env, true)
-  let found: Place = { socket: join(dataDir, SOCKET_NAME), dataDir, viewerSocket: VIEWER_SOCKET }
+  let found: PeerLocation = { socket: join(dataDir, SOCKET_NAME), dataDir, viewerSocket: VIEWER_SOCKET }
   if (existsSync(defaultConfigFile(env, true))) {
     const { readConfig, thisMachine } = await import('../base/config/config.ts')
     const read = await readConfig({}, {}, { ...thisMachine(), root: true, diskGiB: () => 0 })

@@ -16,7 +16,7 @@ import type { Standing } from '../../protocols/membership/claim.ts'
 import { type Member, memberOf, type Members } from '../../protocols/membership/members.ts'
 import { type Event, step } from '../../protocols/membership/membership.ts'
 import { message as swimMessage, PROTOCOL as SWIM } from '../../protocols/membership/messages.ts'
-import { type Chosen, layoutOf, type Place } from '../../protocols/membership/neighbours.ts'
+import { type Chosen, layoutOf, type NeighbourCandidate } from '../../protocols/membership/neighbours.ts'
 import { chosenOf, dropped, isFar, type Membership, newMembership } from '../../protocols/membership/state.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
@@ -43,14 +43,15 @@ const HEARING_MS = 20_000
 
 type Ports = { readonly clock: Clock; readonly dice: Dice; readonly transport: Transport }
 
-const placesOf = derived((peers: MeshState['peers']): readonly Place[] =>
+const placesOf = derived((peers: MeshState['peers']): readonly NeighbourCandidate[] =>
   allAdmitted(peers).map((each) => ({
     ...each,
     relayed: peers[each.peer]?.addresses.some((address) => address.includes('/p2p-circuit')) === true,
   })),
 )
 const meteredOf = derived(
-  (places: readonly Place[]) => new Set(places.flatMap(({ metered, peer }) => (metered ? [peer] : []))),
+  (places: readonly NeighbourCandidate[]) =>
+    new Set(places.flatMap(({ metered, peer }) => (metered ? [peer] : []))),
 )
 
 export class Liveness {
@@ -65,7 +66,7 @@ export class Liveness {
    * The admitted peers from which the layout of connections is computed. Undefined while the mesh is below the feature
    * level QUIET.
    */
-  #places: readonly Place[] | undefined
+  #places: readonly NeighbourCandidate[] | undefined
   #meetsUntilMs = Infinity
   #needed: readonly PeerId[] = []
   #alsoKept: readonly PeerId[] = []
@@ -325,7 +326,11 @@ export class Liveness {
  * Leaves out the sleeping hosts of other sites. The peers of a sleeping host's own site keep dialling it, and so see it
  * return.
  */
-function withoutSleepers(places: readonly Place[], { peers }: MeshState, self: PeerId): readonly Place[] {
+function withoutSleepers(
+  places: readonly NeighbourCandidate[],
+  { peers }: MeshState,
+  self: PeerId,
+): readonly NeighbourCandidate[] {
   if (restingPeers(peers).size === 0) return places
   return places.filter(
     ({ peer, site }) => site === peers[self]?.site || peers[peer]?.sleep?.isAsleep !== true,

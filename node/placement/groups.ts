@@ -8,7 +8,7 @@ import { tiesOf } from '../state/ties.ts'
 import { isHard, nameOfTie, type Tie } from '../vm/placement-rules.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { requestOf, type Supposed, supposing } from './hosts.ts'
-import { place, type Placement, type Terms } from './place.ts'
+import { place, type Placement, type PlacementPreferences } from './place.ts'
 import { homeOf, type MeshState } from '../state/mesh.ts'
 import { firstDefined } from '../base/collections.ts'
 import { finish, type Search, Work } from './planner/work.ts'
@@ -17,7 +17,7 @@ import { whyPortTaken } from './taken-ports.ts'
 
 export type Follower = Omit<Supposed, 'host'>
 
-export type Circumstances = Terms & {
+export type Circumstances = PlacementPreferences & {
   /** Selects the hosts that the VM may get; all hosts if absent. Its followers may get any host. */
   readonly allows?: (host: PeerId) => boolean
   /** The hosts to try first. The VM goes to another host only if none of these accepts it. */

@@ -29,13 +29,17 @@ export type Placement =
   | { readonly ok: false; readonly reasons: Reason[] }
 
 /** The caller's additional scores and vetoes for a placement. */
-export type Terms = {
+export type PlacementPreferences = {
   /** A score for each host, which is added to the score from the VM's rules. */
   readonly scores?: ReadonlyMap<PeerId, number>
   readonly vetoes?: ReadonlyMap<PeerId, Words>
 }
 
-export function place(request: PlaceRequest, hosts: readonly Host[], terms: Terms = {}): Placement {
+export function place(
+  request: PlaceRequest,
+  hosts: readonly Host[],
+  terms: PlacementPreferences = {},
+): Placement {
   const all = verdictsOn(request, hosts, terms)
   const [best] = all
     .flatMap(({ verdict }) => (verdict.refusal === undefined ? [verdict] : []))
@@ -52,7 +56,7 @@ export function place(request: PlaceRequest, hosts: readonly Host[], terms: Term
 export function verdictsOn(
   request: PlaceRequest,
   hosts: readonly Host[],
-  { scores, vetoes }: Terms = {},
+  { scores, vetoes }: PlacementPreferences = {},
 ): { host: Host; verdict: Verdict }[] {
   const vm = newcomer(request, hosts)
   const snapshot = outline(request, hosts)

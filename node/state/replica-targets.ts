@@ -14,14 +14,18 @@ import type { Protection } from '../vm/spec-protection.ts'
  * The location of a VM. `host` is absent for a site's rule, and for a VM that is not placed yet. `hosts` are the site's
  * hosts, which tell its witnesses apart.
  */
-type Place = { readonly site: string; readonly host?: PeerId; readonly hosts?: SiteState['hosts'] }
+type VmLocation = { readonly site: string; readonly host?: PeerId; readonly hosts?: SiteState['hosts'] }
 
 /**
  * Returns the peers that may hold a replica for a rule's target. The VM's host is never among them.
  *
  * @param target A site, `site/peer`, or a peer's name. A peer of that name in the VM's site takes precedence.
  */
-export function holdersFor(mesh: MeshState, target: string, { host, hosts, site }: Place): Outcome<PeerId[]> {
+export function holdersFor(
+  mesh: MeshState,
+  target: string,
+  { host, hosts, site }: VmLocation,
+): Outcome<PeerId[]> {
   const fullName = (peer: PeerId): string =>
     `${mesh.sites[mesh.peers[peer]?.site ?? '']?.name}/${mesh.peers[peer]?.name}`
   const named = (): PeerId[] => {
@@ -97,7 +101,7 @@ export function inOrderFor(vm: VmId, peers: readonly PeerId[]): PeerId[] {
  */
 export function whyNoReplicas(
   mesh: MeshState,
-  place: Place,
+  place: VmLocation,
   after: Protection | undefined,
   before?: Protection,
 ): Failure | undefined {

@@ -17,7 +17,7 @@ import { findSiteLeader } from './site-leader.ts'
 
 export type Site = { readonly id: string; readonly name: string }
 
-type Terms = {
+type AskSiteOptions = {
   readonly timeoutMs?: number
   /**
    * For a request that changes something, the command that shows whether the change was made. Such a request is not
@@ -62,7 +62,7 @@ export function* askSite<M extends RequestName>(
   site: Site,
   method: M,
   params: Asked<M>,
-  terms: Terms = {},
+  terms: AskSiteOptions = {},
 ): Routine<Answer<M>> {
   if (site.id === context.config.identity.site) return yield* askHere(context, method, params)
   return (yield* askPeersOf(context, site, { method, params, hops: 0 }, terms)) as Answer<M>
@@ -83,7 +83,7 @@ export function* askEachSite<M extends RequestName>(
   context: Context,
   method: M,
   params: Asked<M>,
-  terms: Terms = {},
+  terms: AskSiteOptions = {},
 ): Routine<{ answers: { site: string; answer: Answer<M> }[]; silent: string[] }> {
   function* askOne(site: Site) {
     return { site: site.name, outcome: yield* attempt(askSite(context, site, method, params, terms)) }
@@ -100,14 +100,14 @@ export function* askEachSite<M extends RequestName>(
  * Forwards the request to the site that it names. The handler continues only at that site, after trying to catch up
  * with the site's log (forwarding.ts).
  */
-export function* atNamedSite(context: Context, call: SiteCall, terms: Terms = {}): Routine {
+export function* atNamedSite(context: Context, call: SiteCall, terms: AskSiteOptions = {}): Routine {
   const site = findSite(context, call.params.site)
   if (site.id !== context.config.identity.site) return yield* passToSite(context, site, call, terms)
   yield* tryToCatchUp(context, 'site')
 }
 
 /** Forwards the request to the leader of the site that it names. The handler continues only at that leader. */
-export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = {}): Routine {
+export function* atNamedLeader(context: Context, call: SiteCall, terms: AskSiteOptions = {}): Routine {
   yield* atNamedSite(context, call, terms)
   const leader = yield* findSiteLeader(context)
   if (leader === undefined) return
@@ -115,11 +115,11 @@ export function* atNamedLeader(context: Context, call: SiteCall, terms: Terms = 
 }
 
 /** Forwards the request to another site, and ends the handler with that site's answer. */
-export function* passToSite(context: Context, site: Site, call: Call, terms: Terms): Routine<never> {
+export function* passToSite(context: Context, site: Site, call: Call, terms: AskSiteOptions): Routine<never> {
   return answerWith(yield* askPeersOf(context, site, call, terms))
 }
 
-function askPeersOf(context: Context, site: Site, call: Call, terms: Terms): Routine<unknown> {
+function askPeersOf(context: Context, site: Site, call: Call, terms: AskSiteOptions): Routine<unknown> {
   const leader = context.observation.digest(site.id)?.digest.author
   const rank = (peer: PeerId): number => (peer === terms.about ? -1 : Number(peer === leader))
   const peers = connectedOf(context, site.id).toSorted((a, b) => rank(b) - rank(a))
@@ -137,7 +137,7 @@ function* askInTurn(
   peers: readonly PeerId[],
   label: string,
   { hops, method, params }: Call,
-  { about, check, timeoutMs = ANSWER_MS }: Terms,
+  { about, check, timeoutMs = ANSWER_MS }: AskSiteOptions,
 ): Routine<unknown> {
   const silent = (afterMs: number, effect: 'none' | 'unknown'): Failure => ({
     code: 'PEER_UNREACHABLE',

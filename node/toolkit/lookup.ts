@@ -235,7 +235,7 @@ export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P>
 export const canAsk = ({ config, observation }: Context, peer: PeerId): boolean =>
   peer === config.identity.peer || observation.liveness.reaches(peer)
 
-export type Place = { readonly site: string; readonly name: string }
+export type PeerName = { readonly site: string; readonly name: string }
 
 export function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
   if (id === config.identity.peer) return 'alive'

@@ -1,7 +1,7 @@
 /** The rules in `placement` of a spec: how they are read, and when they contradict each other. */
 import { type Clause, clausesIn, exclusive } from './clauses.ts'
 
-type Terms = {
+type GroupRuleFields = {
   readonly group: string
   readonly by?: string | undefined
   readonly max?: number | undefined
@@ -10,13 +10,13 @@ type Terms = {
 }
 
 /** An `apart` or `together` rule between VMs. */
-export type Tie = Terms & { readonly kind: 'apart' | 'together'; readonly by: string }
+export type Tie = GroupRuleFields & { readonly kind: 'apart' | 'together'; readonly by: string }
 
 export type Rules = {
   readonly require?: readonly string[] | undefined
   readonly prefer?: readonly { readonly if: string; readonly weight?: number | undefined }[] | undefined
-  readonly apart?: readonly Terms[] | undefined
-  readonly together?: readonly Terms[] | undefined
+  readonly apart?: readonly GroupRuleFields[] | undefined
+  readonly together?: readonly GroupRuleFields[] | undefined
   readonly otherSites?: boolean | undefined
 }
 

@@ -40,7 +40,7 @@ export type Lane = {
   readonly flights: Flight[]
 }
 
-type Terms = {
+type LaneOptions = {
   /** The number of lanes to use, counted from the first lane. */
   readonly lanes: number
   /** The longest frame that is sent without splitting it. */
@@ -93,7 +93,7 @@ export class LaneSender<L extends Lane> {
     wholeBytesMax,
     link,
     nowMs,
-  }: Terms): { lane: L; head: Uint8Array; body: Uint8Array } | undefined {
+  }: LaneOptions): { lane: L; head: Uint8Array; body: Uint8Array } | undefined {
     const used = this.#lanes.slice(0, lanes)
     const lane = freest(used)
     if (lane === undefined) return undefined

@@ -15,7 +15,7 @@ import { KEEP_ALIVE_MS, PEERS_KEPT_MAX, STANDING_PEERS, WATCH_METERED_MS, WATCH_
 import { hashOf, weightOf } from '../rendezvous.ts'
 import { RANK } from './claim.ts'
 
-export type Place = {
+export type NeighbourCandidate = {
   readonly peer: PeerId
   readonly site: string
   readonly metered: boolean
@@ -49,16 +49,16 @@ export type Chosen = {
 }
 
 /** Caches the ring for each list of peers, because a simulation has thousands of peers with the same list. */
-const rings = new WeakMap<readonly Place[], readonly Site[]>()
+const rings = new WeakMap<readonly NeighbourCandidate[], readonly Site[]>()
 
 /** Computes the layout for a peer, or returns undefined if that peer is not in `places`. */
-export function layoutOf(self: PeerId, places: readonly Place[]): Layout | undefined {
+export function layoutOf(self: PeerId, places: readonly NeighbourCandidate[]): Layout | undefined {
   const own = places.find(({ peer }) => peer === self)
   if (own === undefined) return undefined
   const ring = rings.get(places) ?? ringOf(places)
   rings.set(places, ring)
   const hash = hashOf(self)
-  const inOrder = (some: readonly Place[]): PeerId[] =>
+  const inOrder = (some: readonly NeighbourCandidate[]): PeerId[] =>
     some
       .map(({ metered, peer, relayed }) => {
         // The weight is the same for both ends, so that they often choose each other.
@@ -131,7 +131,7 @@ function watchedBy({ ownAt, ring }: Layout, rankOf: (peer: PeerId) => number): M
   return watched
 }
 
-const ringOf = (places: readonly Place[]): Site[] =>
+const ringOf = (places: readonly NeighbourCandidate[]): Site[] =>
   [...Map.groupBy(places, ({ site }) => site)]
     .sort(([a], [b]) => hashOf(a) - hashOf(b) || (a < b ? -1 : 1))
     .map(([, all]) => ({

@@ -34,10 +34,10 @@ export function isActive({ from, until, days }: Hours, { day, minute }: WallTime
   return (beginsOn(day) && minute >= from) || (beginsOn((day + 6) % 7) && minute < until)
 }
 
-export type Place = { readonly site: string; readonly name: string }
+export type PeerName = { readonly site: string; readonly name: string }
 
 /** Whether the rule names the peer at `there`; `here` is this peer's site. */
-export function matches({ to }: Rule, here: string, there: Place): boolean {
+export function matches({ to }: Rule, here: string, there: PeerName): boolean {
   if (to === '*') return true
   if (to === 'other-sites') return there.site !== here
   return to === there.site || to === `${there.site}/${there.name}`

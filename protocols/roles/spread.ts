@@ -1,9 +1,9 @@
 /**
- * Computes how many voters can be chosen under limits per side, site and uplink. A `Place` is the location of one
+ * Computes how many voters can be chosen under limits per side, site and uplink. A `FailureDomains` is the location of one
  * candidate. The answer is a maximum flow from sides over sites to uplinks (Edmonds and Karp 1972). The graph is small.
  * Sites may share an uplink, and a site may have several; each site is on one side of the mesh (sides.ts).
  */
-export type Place = { readonly site: string; readonly uplink: string; readonly side?: string }
+export type FailureDomains = { readonly site: string; readonly uplink: string; readonly side?: string }
 export type Caps = {
   readonly site: number
   readonly uplink: number
@@ -16,8 +16,8 @@ export type Caps = {
  * Returns 0 if `taken` already exceeds the caps.
  */
 export function roomFor(
-  places: readonly Place[],
-  taken: readonly Place[],
+  places: readonly FailureDomains[],
+  taken: readonly FailureDomains[],
   caps: Caps,
   enough: number,
 ): number {
@@ -40,7 +40,7 @@ export function roomFor(
   return chosen
 }
 
-export function fits(places: readonly Place[], caps: Caps): boolean {
+export function fits(places: readonly FailureDomains[], caps: Caps): boolean {
   if (isUnlimited(caps)) return true
   return (
     mostOf(places, 'site') <= caps.site &&
@@ -50,7 +50,7 @@ export function fits(places: readonly Place[], caps: Caps): boolean {
 }
 
 /** Returns the total number of voters by which the sides of the mesh exceed their caps. */
-export const excessOf = (places: readonly Place[], caps: Caps): number =>
+export const excessOf = (places: readonly FailureDomains[], caps: Caps): number =>
   [...countOf(places, 'side')].reduce((sum, [side, count]) => sum + Math.max(0, count - capOf(caps, side)), 0)
 
 const capOf = ({ sides }: Caps, side: string): number => sides?.get(side) ?? Infinity
@@ -60,10 +60,10 @@ const isUnlimited = ({ site, sides, uplink }: Caps): boolean =>
   site === Infinity && uplink === Infinity && sides === undefined
 
 /** Returns the largest number of `places` that share one site, or one uplink. */
-export const mostOf = (places: readonly Place[], by: 'site' | 'uplink'): number =>
+export const mostOf = (places: readonly FailureDomains[], by: 'site' | 'uplink'): number =>
   Math.max(0, ...countOf(places, by).values())
 
-export function countOf(places: readonly Place[], by: keyof Place): Map<string, number> {
+export function countOf(places: readonly FailureDomains[], by: keyof FailureDomains): Map<string, number> {
   const counts = new Map<string, number>()
   for (const { [by]: name = '' } of places) counts.set(name, (counts.get(name) ?? 0) + 1)
   return counts

@@ -38,7 +38,7 @@ const terms = {
   seen,
 }
 const answer = record(terms)
-export type Terms = Of<typeof answer>
+export type TunnelParameters = Of<typeof answer>
 
 const ask = tagged({
   /** Proposes a tunnel. `round` picks the address to try, and `needsRelay` asks the receiver to relay for the sender. */

@@ -347,13 +347,13 @@ async function otherNames(chain: Chain): Promise<Map<string, string | undefined>
   )
 }
 
-type Place = { readonly site: string; readonly volume: string | undefined }
+type VolumeLocation = { readonly site: string; readonly volume: string | undefined }
 
 /**
  * Returns the current site and name of a volume. It may have moved to another site with its VM, been renamed, and been
  * detached there before any guest used it.
  */
-function placeOf({ data, shops }: Chain, vm: string, last: Place): Place {
+function placeOf({ data, shops }: Chain, vm: string, last: VolumeLocation): VolumeLocation {
   const [site = last.site, { volume }] = [data.siteOf(vm), last]
   const namesAt = (at: string): string[] => shops.stateOf(at)?.volumes?.map(({ name }) => name) ?? []
   if (volume === undefined || site === last.site || namesAt(last.site).includes(volume)) return last

@@ -2,7 +2,7 @@
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'
 import { leftOut } from './coverage.ts'
-import { type ChainReport, runChain, type Terms } from './run.ts'
+import { type ChainReport, runChain, type ChainOptions } from './run.ts'
 import { printStep } from './script.ts'
 import { shrink } from './shrink.ts'
 
@@ -16,7 +16,7 @@ type Total = {
   readonly cpuMs: number
 }
 
-export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>> = {
+export const CHAIN: Kind<Range & ChainOptions, ChainReport, Total, Promise<ChainReport>> = {
   name: 'chain',
   run: runChain,
   total: (_, reports) => ({
@@ -50,7 +50,7 @@ export const CHAIN: Kind<Range & Terms, ChainReport, Total, Promise<ChainReport>
  * violation.
  */
 export async function shrunk(
-  { shops }: Terms,
+  { shops }: ChainOptions,
   { findings: [first], script, seed }: ChainReport,
 ): Promise<string> {
   if (first === undefined) return ''

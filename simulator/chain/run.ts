@@ -18,7 +18,7 @@ import { OFFICE, PLACES, sourceOf } from './shops.ts'
 import { KEY_FILE } from './upgrades.ts'
 import { Week } from './week.ts'
 
-export type Terms = {
+export type ChainOptions = {
   readonly shops: number
   /** A script to replay instead of the random commands and faults that the seed would generate. */
   readonly script?: readonly Step[] | undefined
@@ -53,7 +53,7 @@ const RUN_MS_MAX = 3_600_000
 const TRACE_LINES_MAX = 100_000
 
 export async function runChain(
-  { isTraced = false, script, shops }: Terms,
+  { isTraced = false, script, shops }: ChainOptions,
   seed: number,
   cpuMs: () => number,
 ): Promise<ChainReport> {

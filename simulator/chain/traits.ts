@@ -7,7 +7,7 @@ import { FLEET, OFFICE } from './shops.ts'
 
 type Keys = Record<string, unknown>
 /** The inputs for generating a spec. `volume` returns the name of a free or new volume of the site. */
-type Terms = {
+type SpecInputs = {
   readonly dice: Random
   readonly name: string
   readonly site: string
@@ -17,7 +17,7 @@ type Terms = {
 const BACKUPS = { to: '/nas', via: `${OFFICE}/${OFFICE}-1`, every: '1m' }
 
 /** A function that returns part of a spec. When the parts are combined, lists are concatenated and maps are merged. */
-type Trait = (terms: Terms) => Keys
+type Trait = (terms: SpecInputs) => Keys
 
 const OF_ALL: readonly Trait[] = [
   () => ({ cpus: 2, project: 'retail', labels: { floor: 'shop' } }),
@@ -144,7 +144,7 @@ const OF_CONTAINERS: readonly Trait[] = [
   (terms) => (terms.dice.chance(0.5) ? { isolation: 'vm', ...standby(terms) } : stack(terms)),
 ]
 
-function stack({ dice, volume }: Terms): Keys {
+function stack({ dice, volume }: SpecInputs): Keys {
   const mounts = [
     { path: '/etc/app', text: '$(MODE)', expand: true, executable: true, readOnly: true },
     { path: '/cache', tmpfs: true },
@@ -162,7 +162,7 @@ function stack({ dice, volume }: Terms): Keys {
 }
 
 /** Generates a random spec. A VM named `app` is a container. */
-export function drawSpec(terms: Terms): Keys {
+export function drawSpec(terms: SpecInputs): Keys {
   const { dice, name } = terms
   const share = dice.pick([0.3, 0.6, 1])
   const [least, traits] =

@@ -10,7 +10,7 @@ import { Violation } from '../scenario.ts'
 import type { World } from '../world.ts'
 import { Peer, snapshotAt } from './peer.ts'
 
-export type Terms = {
+export type FollowOptions = {
   /** The number of peers in each site. The first `members` of all peers are members, one from each site in turn. */
   readonly sites: readonly number[]
   readonly members: number
@@ -34,7 +34,7 @@ export class Mesh {
   /** Pairs of sites or peers that cannot reach each other. */
   readonly cut = new Set<string>()
 
-  constructor(world: World, { sites, members, loss, kept }: Terms, moment: (what: string) => void) {
+  constructor(world: World, { sites, members, loss, kept }: FollowOptions, moment: (what: string) => void) {
     this.world = world
     this.count = moment
     this.dice = world.random('mesh')

@@ -28,7 +28,7 @@ export type Night = {
   readonly mended: readonly Fault[]
 }
 
-export type Terms = {
+export type NightOptions = {
   readonly subjects: readonly Subject[]
   readonly firstSeed: number
   readonly kept: readonly Fault[]
@@ -42,7 +42,7 @@ export type Terms = {
 /** The most failed seeds of one simulation that are shrunk. Further seeds with the same fault would reveal nothing new. */
 const FAULTS_PER_SUBJECT_MAX = 3
 
-export async function walk(terms: Terms): Promise<Night> {
+export async function walk(terms: NightOptions): Promise<Night> {
   const { subjects, firstSeed, kept, threads, isOver, onSeed } = terms
   const walked = new Map<string, Walked>(
     subjects.map(({ name }) => [name, { seeds: 0, failed: 0, cpuMs: 0, moments: {} }]),

@@ -3,7 +3,7 @@
  * sequence in order, every entry once (simulator/follow compares every delivery), and all of it soon after the faults
  * end. The mesh has three or more peers in up to four sites.
  */
-import { Mesh, type Terms } from '../follow/mesh.ts'
+import { Mesh, type FollowOptions } from '../follow/mesh.ts'
 import type { Peer } from '../follow/peer.ts'
 import type { Random } from '../random.ts'
 import { type Scenario, Violation } from '../scenario.ts'
@@ -56,7 +56,7 @@ export const follow: Scenario = {
   },
 }
 
-function drawn(dice: Random, peers: number): Terms {
+function drawn(dice: Random, peers: number): FollowOptions {
   const sites = Array.from({ length: 1 + dice.below(4) }, () => 1 + dice.below(4))
   const total = (): number => sites.reduce((sum, each) => sum + each, 0)
   while (total() < 3) sites.push(1)

@@ -15,7 +15,7 @@ import { Writers } from '../writers.ts'
 /** The time by which the mesh has formed, and its voters have been chosen and promoted. */
 const SETTLED_MS = 45_000
 
-type Terms = {
+type RolesScenario = {
   readonly name: string
   readonly summary: string
   readonly virtualMs: number
@@ -33,7 +33,7 @@ type Terms = {
   end(cluster: Cluster): void
 }
 
-const scenario = (terms: Terms): Scenario => ({
+const scenario = (terms: RolesScenario): Scenario => ({
   name: `role/${terms.name}`,
   summary: terms.summary,
   virtualMs: terms.virtualMs,

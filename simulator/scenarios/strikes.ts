@@ -9,7 +9,7 @@ import type { SimHost } from '../host.ts'
 import type { Operators } from '../operators.ts'
 import { cutPower, kill } from './faults.ts'
 
-type Terms = {
+type FaultWindow = {
   readonly fromMs: number
   /** The time after which there are no faults. */
   readonly untilMs: number
@@ -54,7 +54,7 @@ export function strikeLeaders(
   cluster: Cluster,
   operators: Operators,
   moment: (name: string) => void,
-  { fromMs, untilMs }: Terms,
+  { fromMs, untilMs }: FaultWindow,
 ): void {
   const { world } = cluster
   const dice = world.random('strikes')

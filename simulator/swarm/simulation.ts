@@ -53,12 +53,12 @@ const nameOf = (at: number): string => `p${at}`
 type Queue = { readonly from: Peer; readonly near: boolean; readonly wants: Set<number>; sending: boolean }
 
 /** An access link with the peers behind it: a single peer, or all peers of a site. */
-type Place = { readonly name: string; readonly link: AccessLink; readonly members: Peer[]; ingress: number }
+type Uplink = { readonly name: string; readonly link: AccessLink; readonly members: Peer[]; ingress: number }
 
 type Peer = {
   readonly name: string
   readonly kind: Kind
-  readonly place: Place
+  readonly place: Uplink
   readonly lan: AccessLink
   /** The request queues of the peers that download from this peer, in round-robin order. `queueOf` indexes them by name. */
   readonly queues: Queue[]
@@ -90,7 +90,7 @@ class Simulation {
   readonly #peers: Peer[]
   readonly #holders: Peer[]
   readonly #byName: Map<string, Peer>
-  readonly #places = new Map<string, Place>()
+  readonly #places = new Map<string, Uplink>()
   readonly #seeding: SuperSeeding
   /** The peers that download from the source. A peer's index is its key in the source's super-seeding state. */
   readonly #receivers: Peer[]
@@ -190,7 +190,7 @@ class Simulation {
     return peer
   }
 
-  #place(name: string, kind: Kind): Place {
+  #place(name: string, kind: Kind): Uplink {
     const known = this.#places.get(name)
     if (known !== undefined) return known
     const { chunkBytes, delayMs, queueMs, parts } = this.#setting
@@ -213,7 +213,7 @@ class Simulation {
     return place
   }
 
-  #sites(): Place[] {
+  #sites(): Uplink[] {
     return [...new Set(this.#peers.map(({ place }) => place))]
   }
 

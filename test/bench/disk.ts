@@ -36,14 +36,14 @@ type Sizes = {
 const SIZES: Sizes = { mib: 2_048, pointSeconds: 30, plainSeconds: 30, merges: 2 }
 const QUICK_SIZES: Sizes = { mib: 256, pointSeconds: 5, plainSeconds: 2, merges: 1 }
 
-type Terms = Pick<Row, 'aim' | 'must'>
+type Goals = Pick<Row, 'aim' | 'must'>
 type Case = {
   readonly name: string
   readonly blocks: number
   readonly mayFill: boolean
-  readonly iops: Terms
-  readonly p99?: Terms
-  readonly cpu?: Terms
+  readonly iops: Goals
+  readonly p99?: Goals
+  readonly cpu?: Goals
 }
 
 const CASES: readonly Case[] = [
@@ -261,5 +261,5 @@ function summaryOf(parts: readonly Commit[][], { blocks }: Case) {
   return { iops: (times.length * blocks) / seconds, p50Ms: at(0.5), p99Ms: at(0.99), longestMs: at(1) }
 }
 
-const higher = (name: string, metric: string, value: number, terms: Terms): Row =>
+const higher = (name: string, metric: string, value: number, terms: Goals): Row =>
   row({ case: name, metric, value, unit: 'x', better: 'higher', ...terms })

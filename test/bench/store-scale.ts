@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { SEGMENT_BYTES_MAX } from '../../protocols/limits.ts'
 import { openChunkStore } from '../../storage/files/chunks/chunk-store.ts'
-import { HEADER_BYTES, type Place } from '../../storage/files/chunks/segment-frame.ts'
+import { HEADER_BYTES, type ChunkLocation } from '../../storage/files/chunks/segment-frame.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { ChunkNames } from '../../storage/images/chunk-names.ts'
 import { openChunkIndex } from '../../storage/files/chunks/chunk-index.ts'
@@ -103,7 +103,7 @@ async function fill(folder: string, chunks: number, print: (line: string) => voi
   const every = Math.max(1, Math.floor(chunks / LOOKUPS))
   let [segment, offset] = [1, 0]
   for (let at = 0; at < chunks;) {
-    const places = new Map<ChunkId, Place>()
+    const places = new Map<ChunkId, ChunkLocation>()
     const ids = randomFillSync(Buffer.alloc(BATCH * 32))
     for (let i = 0; i < BATCH && at < chunks; i++, at++) {
       const id = ids.toString('hex', i * 32, i * 32 + 32)

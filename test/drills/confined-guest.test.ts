@@ -31,14 +31,14 @@ chmod +x bridge
 PATH=$PWD:$PATH
 `
 
-type Terms = {
+type GuestOptions = {
   readonly spec: object
   readonly setUp?: string
   readonly driver?: string
   readonly user?: string
 }
 
-async function launch(t: ExecutionContext, { spec, setUp = '', driver = 'tcg', user }: Terms) {
+async function launch(t: ExecutionContext, { spec, setUp = '', driver = 'tcg', user }: GuestOptions) {
   const folder = await folderOf(t)
   const script = `${HOST}${setUp}\nshift\nexec "$@"`
   const program = [

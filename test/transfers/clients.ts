@@ -20,7 +20,7 @@ export function missingClients(): string | undefined {
   return still.length === 0 ? undefined : `${still.join(', ')} missing (Debian: aria2, transmission-cli)`
 }
 
-type Terms = { readonly folder: string; readonly home: string; readonly port: number }
+type ClientOptions = { readonly folder: string; readonly home: string; readonly port: number }
 
 /** Runs until the test ends, or until it is stopped. */
 function run(t: ExecutionContext, tool: string, args: readonly string[], home: string): ChildProcess {
@@ -33,7 +33,7 @@ function run(t: ExecutionContext, tool: string, args: readonly string[], home: s
 export const aria2 = (
   t: ExecutionContext,
   torrent: string,
-  { folder, home, port }: Terms,
+  { folder, home, port }: ClientOptions,
   more: readonly string[] = [],
 ): ChildProcess =>
   run(
@@ -59,7 +59,7 @@ export const aria2 = (
 export const transmission = (
   t: ExecutionContext,
   torrent: string,
-  { folder, home, port }: Terms,
+  { folder, home, port }: ClientOptions,
   more: readonly string[] = [],
 ): ChildProcess =>
   run(

@@ -1,7 +1,13 @@
 /** Applies `transfer.limits`: which limits hold depends on the time, and on the sites of the other peers. */
 import type { PeerId } from '../../../protocols/ids.ts'
 import type { Cap } from '../../../protocols/rate/caps.ts'
-import { isActive, matches, type Place, type Rule, type WallTime } from '../../../protocols/rate/schedule.ts'
+import {
+  isActive,
+  matches,
+  type PeerName,
+  type Rule,
+  type WallTime,
+} from '../../../protocols/rate/schedule.ts'
 
 export type Limits = {
   readonly rules: readonly Rule[]
@@ -25,7 +31,7 @@ export class Limiting {
    * Applies the limits that hold at `nowMs`. It is called every few seconds, and when peers join or move. `site` is the
    * name of this peer's site.
    */
-  look(nowMs: number, site: string, others: ReadonlyMap<PeerId, Place>): void {
+  look(nowMs: number, site: string, others: ReadonlyMap<PeerId, PeerName>): void {
     const { rules, wallTime } = this.#limits
     if (rules.length === 0) return
     const time = wallTime(nowMs)

@@ -5,7 +5,7 @@ import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { confirmed, isYes } from '../input/confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import type { Begun, Place, Prepared } from '../../cluster/data-folder/offline.ts'
+import type { Begun, DataFolderPaths, Prepared } from '../../cluster/data-folder/offline.ts'
 
 export async function recoverGroup(session: Session): Promise<number> {
   const group = session.text('group') ?? 'mesh'
@@ -28,7 +28,7 @@ export async function restoreGroup(session: Session): Promise<number> {
 async function perform(
   session: Session,
   command: string,
-  prepare: (config: Place) => Promise<Outcome<Prepared>>,
+  prepare: (config: DataFolderPaths) => Promise<Outcome<Prepared>>,
 ): Promise<number> {
   const prepared = must(await prepare((await session.readConfig()).config))
   const { begun } = prepared

@@ -6,7 +6,7 @@ import { type Identity, notLeftOp, spareNoticeOp } from '../../../storage/record
 import type { Op, Store } from '../../../storage/store.ts'
 import { foundAlone, groupsFounded, MESH_GROUP, siteGroupOf } from '../../state/genesis.ts'
 
-type Terms = { readonly dice: Dice; readonly foundsSite: boolean; readonly wallMs: number }
+type InitialLogOptions = { readonly dice: Dice; readonly foundsSite: boolean; readonly wallMs: number }
 
 /**
  * Returns the store operations that create a peer's logs. `known` is the folder's previous identity. A peer that joins
@@ -16,7 +16,7 @@ export function initialLogs(
   store: Pick<Store, 'recovered'>,
   known: Identity | undefined,
   identity: Identity,
-  { dice, foundsSite, wallMs }: Terms,
+  { dice, foundsSite, wallMs }: InitialLogOptions,
 ): Op[] {
   const found = (founds: boolean): Op[] => foundAlone(groupsFounded(identity, founds), identity.peer, dice)
   if (known === undefined) return found(foundsSite)

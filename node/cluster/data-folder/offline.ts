@@ -68,14 +68,14 @@ export type Prepared = {
 }
 
 type Folder = { readonly store: LevelStore; readonly identity: Identity }
-export type Place = Pick<Config, 'dataDir' | 'markDir'>
+export type DataFolderPaths = Pick<Config, 'dataDir' | 'markDir'>
 
 /**
  * Prepares `raft recover` from the newest log of a group in the data folder.
  * @param typed The name of a group; `site` stands for the group of this peer's site.
  */
 export const prepareRecovery = (
-  config: Place,
+  config: DataFolderPaths,
   typed: string,
   mayTakeOver = false,
 ): Promise<Outcome<Prepared>> =>
@@ -90,7 +90,7 @@ export const prepareRecovery = (
  * @param path Names the snapshot in errors.
  */
 export const prepareRestore = (
-  config: Place,
+  config: DataFolderPaths,
   bytes: Uint8Array,
   path: string,
   mayTakeOver = false,
@@ -121,7 +121,7 @@ function requireGroup(group: string, identity: Identity, store: Recoverable): vo
 }
 
 function prepare(
-  config: Place,
+  config: DataFolderPaths,
   { kind, mayTakeOver }: { readonly kind: string; readonly mayTakeOver: boolean },
   findLog: (folder: Folder) => FoundLog & { readonly group: string },
 ): Promise<Outcome<Prepared>> {
@@ -184,7 +184,7 @@ type PreparedReplacement = {
   close(): Promise<void>
 }
 
-export function prepareReplacement(config: Place): Promise<Outcome<PreparedReplacement>> {
+export function prepareReplacement(config: DataFolderPaths): Promise<Outcome<PreparedReplacement>> {
   return withOwnFolder(config.dataDir, (store, identity) => {
     const outside = openMark(config, identity)
     const { found, facts } = outside
@@ -205,7 +205,7 @@ export function prepareReplacement(config: Place): Promise<Outcome<PreparedRepla
 
 /** Writes a warning into the journal. Like each start of the peer, it uses a journal of its own. */
 async function note(
-  { dataDir }: Place,
+  { dataDir }: DataFolderPaths,
   store: LevelStore,
   entry: Omit<JournalEntry, 'atMs'>,
 ): Promise<Outcome<void>> {

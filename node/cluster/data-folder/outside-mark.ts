@@ -14,9 +14,9 @@ import type { FoundMark } from './binding-check.ts'
 import { makeFolder } from '../../../storage/files/system/folders.ts'
 import { textOf } from '../../base/files.ts'
 
-type Place = { readonly dataDir: string; readonly markDir: string }
+type MarkFolders = { readonly dataDir: string; readonly markDir: string }
 
-export function openMark({ dataDir, markDir }: Place, identity: Identity): MarkPort {
+export function openMark({ dataDir, markDir }: MarkFolders, identity: Identity): MarkPort {
   const path = markPath(markDir, identity)
   return {
     found: readMark(path),

@@ -55,7 +55,7 @@ export type Replacement = {
   readonly vms: readonly string[]
 }
 
-export type Terms = {
+export type FolderEvidence = {
   readonly outside: FoundMark
   readonly facts: Facts
   readonly wallMs: number
@@ -70,7 +70,7 @@ const BOOTS_PER_INCARNATION = 1_000_000
 export function replacement(
   store: Pick<Store, 'recovered' | 'damage'>,
   identity: Identity,
-  { outside, facts, wallMs }: Terms,
+  { outside, facts, wallMs }: FolderEvidence,
   dice: Dice,
 ): { replacement: Replacement; binding: Binding; ops: Op[] } {
   const before = bindingIn(store)

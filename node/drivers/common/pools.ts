@@ -92,7 +92,7 @@ export async function openPools({
   return pools
 }
 
-type Terms = {
+type PoolPaths = {
   readonly name: string
   readonly link: string
   readonly folder: string
@@ -114,7 +114,7 @@ export class Pool implements Mount {
   readonly folder: string
   /** The pool's contents: `vms/<vm>`, `copies/<name>`, `kept/<name>`, and `held` while the store has files there. */
   contents: readonly string[]
-  readonly #terms: Terms
+  readonly #terms: PoolPaths
   readonly #closing = new AbortController()
   readonly #recording = turns()
   readonly #reading = pacedTurns(READS_MAX, READ_TURN_MS)
@@ -133,7 +133,7 @@ export class Pool implements Mount {
   /** The pending function that loads the pool's disks. The pool counts as unavailable until it has run. */
   #load: (() => Promise<void>) | undefined
 
-  constructor(terms: Terms, record: PoolRecord | undefined) {
+  constructor(terms: PoolPaths, record: PoolRecord | undefined) {
     this.name = terms.name
     this.folder = terms.folder
     this.contents = record?.contents ?? []

@@ -41,7 +41,7 @@ const SECTOR_BYTES = 512
 
 export const homeOf = ({ guest }: Processes): string => `/proc/${guest.pid}/root${HOME}`
 
-type Terms = {
+type ContainerParts = {
   readonly folder: MachineFolder
   readonly record: MachineRecord
   readonly processes: Processes
@@ -58,7 +58,7 @@ export class Container {
   readonly sockets = new Set<Socket>()
   /** Why this peer has killed the container, if it has. */
   fault: string | undefined
-  readonly #terms: Terms
+  readonly #terms: ContainerParts
   readonly #groups: readonly string[]
   readonly #slots: readonly number[]
   /** The mount points of the container's writable disks. */
@@ -75,7 +75,7 @@ export class Container {
   #user: string | undefined
   #preempt: Preempt | undefined
 
-  constructor(terms: Terms) {
+  constructor(terms: ContainerParts) {
     const { folder, processes, record } = (this.#terms = terms)
     this.home = homeOf(processes)
     this.pid = processes.guest.pid

@@ -29,14 +29,14 @@ import type { QemuMachine } from '../qemu/machine.ts'
 import { Container } from './container.ts'
 import { clearAway, FAILED, type Host, startContainer } from './start.ts'
 
-type Terms = Host & {
+type ContainerDriverOptions = Host & {
   readonly folder: string
   readonly disksFolderOf: (vm: VmId) => string
   readonly send: (event: MachineEvent) => void
 }
 
 export class Containers {
-  readonly #terms: Terms
+  readonly #terms: ContainerDriverOptions
   readonly #running = new Map<VmId, { readonly container: Container; readonly reported: Promise<void> }>()
   readonly #starting = new Set<VmId>()
   /** The stopped containers whose disks are mounted for `vm cp`. They are never reported as running. */
@@ -44,7 +44,7 @@ export class Containers {
   readonly #inTurn = turnsByKey<VmId>()
   #isClosed = false
 
-  constructor(terms: Terms) {
+  constructor(terms: ContainerDriverOptions) {
     this.#terms = terms
   }
 

@@ -23,7 +23,7 @@ import { readHostFolder } from '../../vm/container-folders.ts'
  */
 export type Planned = Member & { readonly command: ContainerProcess; readonly emptying: string }
 
-type Terms = {
+type PlanInputs = {
   readonly folder: MachineFolder
   /** The main container, followed by its sidecars. */
   readonly members: readonly Planned[]
@@ -55,7 +55,7 @@ const SYSTEM_CALLS = {
   unshare: [272, 97],
 } as const
 
-export function planOf(machine: QemuMachine, terms: Terms): Step[] {
+export function planOf(machine: QemuMachine, terms: PlanInputs): Step[] {
   const { arch, cards, folder, groups, members } = terms
   const { name, spec, vm } = machine
   const isSystem = members[0]?.command.system === true
@@ -108,7 +108,12 @@ export function planOf(machine: QemuMachine, terms: Terms): Step[] {
  * Returns the steps for the main container or for one sidecar.
  * @param etc The paths of the files that the host writes.
  */
-function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string[], terms: Terms): Step[] {
+function memberSteps(
+  machine: QemuMachine,
+  member: Planned,
+  etc: readonly string[],
+  terms: PlanInputs,
+): Step[] {
   const { command, emptying, sidecar, slot } = member
   const [id, bundle] = [idOf(sidecar), bundleOf(sidecar)]
   const mounts = mountsOf(machine.spec, member).map((mount, at) => ({
@@ -150,7 +155,7 @@ function memberSteps(machine: QemuMachine, member: Planned, etc: readonly string
 function mountSteps(
   mount: Mount & { source: string | undefined },
   { command, sidecar, slot: image }: Planned,
-  terms: Terms,
+  terms: PlanInputs,
 ): Step[] {
   const { folder, path, slot, source = '', subpath = '', text } = mount
   const { gid, uid } = command.user

@@ -23,7 +23,7 @@ export type Verdict = {
   readonly why: string
 }
 
-type Terms = {
+type CheckOptions = {
   readonly program: Program
   readonly spec: VmSpec
   /** Asks whether the check may use an existing workload. It is called when the settings name such a workload. */
@@ -55,7 +55,7 @@ const verdict = (title: string, why: string | null | undefined): Verdict => ({
 })
 const newId = (): VmId => `check-${randomBytes(8).toString('hex')}`
 
-export async function* checkProgram(terms: Terms): AsyncGenerator<Verdict> {
+export async function* checkProgram(terms: CheckOptions): AsyncGenerator<Verdict> {
   const { program, signal, spec } = terms
   const { can, lacks: missing } = await program.describe()
   yield verdict(`speaks protocol ${PROTOCOL}, and lacks nothing on this host`, missing)
@@ -85,7 +85,7 @@ export async function* checkProgram(terms: Terms): AsyncGenerator<Verdict> {
   yield verdict('removes what it has made', left)
 }
 
-async function whyUnusable({ state, why }: Report, terms: Terms): Promise<string | undefined> {
+async function whyUnusable({ state, why }: Report, terms: CheckOptions): Promise<string | undefined> {
   if (state === 'absent') return undefined
   if (state === 'unknown') return why || 'inspect reports it as unknown'
   if (state === 'running' || state === 'paused')
@@ -105,13 +105,13 @@ function reasonOf(
 
 /** Runs one test case of the contract, with its own folder for the driver's records (notes.ts). */
 class Trial {
-  readonly #terms: Terms
+  readonly #terms: CheckOptions
   readonly #lacks: readonly Ability[]
   readonly #folder: string
   readonly #subjects = new Map<VmId, Subject>()
   #driver: ProgramDriver | undefined
 
-  constructor(terms: Terms, lacks: readonly Ability[], folder: string) {
+  constructor(terms: CheckOptions, lacks: readonly Ability[], folder: string) {
     this.#terms = terms
     this.#lacks = lacks
     this.#folder = folder

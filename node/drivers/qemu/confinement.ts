@@ -63,7 +63,7 @@ type Confined = Start & {
   readonly launcher: readonly string[]
 }
 
-type Terms = {
+type ConfinementOptions = {
   readonly folder: MachineFolder
   readonly program: string
   /** The device nodes that QEMU must open, such as /dev/kvm. */
@@ -75,7 +75,7 @@ export type Attempt = { readonly confined?: Confined; readonly whyRoot?: string 
 /** The error codes of file systems without owners or hard links, such as FAT, or NFS that does not trust root. */
 const UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EXDEV'])
 
-export async function confine(start: Start, terms: Terms): Promise<Attempt> {
+export async function confine(start: Start, terms: ConfinementOptions): Promise<Attempt> {
   const whyRoot = await whyUnconfined(terms.folder, terms.program)
   if (whyRoot !== undefined) return { whyRoot }
   try {
@@ -191,7 +191,7 @@ export const serverConfinement = (lent: string): Promise<Omit<Confinement, 'sock
  * Makes the guest's user the owner of the guest's files. Returns the start parameters with the paths that the confined
  * QEMU must use.
  */
-async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
+async function giveFiles(start: Start, { folder, program, devices }: ConfinementOptions): Promise<Confined> {
   const { machine, paths } = await withoutLinks(start)
   const home = await realpath(folder.path)
   const user = userOf(home)

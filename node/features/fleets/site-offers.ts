@@ -10,7 +10,7 @@ import type { Head } from '../../state/site-fleets.ts'
 import { revisionsOf } from './revisions.ts'
 import { offered } from './rules/offer.ts'
 import { anyTermsOf } from './rules/host-terms.ts'
-import type { Terms } from './rules/revision.ts'
+import type { RenderedRevision } from './rules/revision.ts'
 import type { Context } from './context.ts'
 
 export type Offer = {
@@ -19,7 +19,7 @@ export type Offer = {
   /** A revision that the site cannot accept, with the reason. */
   readonly refused?: { readonly revision: number; readonly failure: Failure }
   /** The candidate revision and its images, which are prefetched whether or not the site's wave is open. */
-  readonly next?: { readonly listed: ListedRevision; readonly images: Terms['images'] }
+  readonly next?: { readonly listed: ListedRevision; readonly images: RenderedRevision['images'] }
 }
 
 export function* readOffer(context: Context, fleet: MeshFleet, head: Head): Routine<Offer> {
@@ -45,7 +45,10 @@ function* readTarget(context: Context, listed: ListedRevision, head: Head): Rout
 }
 
 /** This site's wave and rendered settings in a revision. A pruned site has no settings. */
-type Row = { readonly wave: number | undefined; readonly terms: Outcome<Pick<Terms, 'images'> | undefined> }
+type Row = {
+  readonly wave: number | undefined
+  readonly terms: Outcome<Pick<RenderedRevision, 'images'> | undefined>
+}
 
 /**
  * Reads this site's row of a revision, or returns `undefined` if the revision does not name this site. Fails while the

@@ -53,7 +53,11 @@ export function* handOver(context: Context, occasion: Occasion, goesOn: () => bo
   return left
 }
 
-type Terms = { readonly occasion: Occasion; readonly goesOn: () => boolean; readonly mayFollowVm: boolean }
+type HandOverOptions = {
+  readonly occasion: Occasion
+  readonly goesOn: () => boolean
+  readonly mayFollowVm: boolean
+}
 
 /**
  * Offers a sole copy to the candidate hosts in turn, to each host until it has stored the copy or fails. Returns the
@@ -62,7 +66,7 @@ type Terms = { readonly occasion: Occasion; readonly goesOn: () => boolean; read
 function* give(
   context: Context,
   copy: SoleCopy,
-  { goesOn, mayFollowVm, occasion }: Terms,
+  { goesOn, mayFollowVm, occasion }: HandOverOptions,
 ): Routine<string | undefined> {
   const { agreement, config, points } = context
   const { peer: self } = config.identity

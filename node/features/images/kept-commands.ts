@@ -33,14 +33,18 @@ export const KEPT_COPIES = {
   'image.kept': listKept,
 } satisfies Handlers
 
-type Terms = { readonly dryRun: boolean; readonly force: boolean }
+type DeletionOptions = { readonly dryRun: boolean; readonly force: boolean }
 
 function* listKept(context: Context): Routine<KeptView[]> {
   const kept = yield* context.retention.keptCopies.list()
   return kept.map((each) => withVmName(context, each))
 }
 
-function* deleteKept({ ports, retention }: Context, view: KeptView, terms: Terms): Routine<KeptView> {
+function* deleteKept(
+  { ports, retention }: Context,
+  view: KeptView,
+  terms: DeletionOptions,
+): Routine<KeptView> {
   const copy = ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
   // Another command may have deleted the copy since it was listed.
   if (copy === undefined) refuse({ code: 'NOT_FOUND', what: 'kept copy', name: view.name })

@@ -23,8 +23,8 @@ import type { Context, Handlers } from './context.ts'
 /** The request with which an operator's machine redeems its token. `secret` is hex-encoded. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
 /** A peer with the `host:port` addresses at which it listens for operators. */
-export type Place = Answer<'operator.places'>[number]
-export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
+export type OperatorEndpoint = Answer<'operator.places'>[number]
+export type Welcome = { readonly mesh: string; readonly peers: readonly OperatorEndpoint[] }
 
 export const OPERATORS = {
   *'token.create-operator'(context, { params }) {
@@ -138,7 +138,7 @@ const OPERATOR_PREFIX = 'gwop1.'
  * Returns the addresses at which operators reach each peer. Only this peer's operator port is known, so the default
  * port is assumed for other peers.
  */
-function placesOf({ agreement, config }: Context): Place[] {
+function placesOf({ agreement, config }: Context): OperatorEndpoint[] {
   const { peers, sites } = agreement.mesh.state
   return Object.values(peers).map(({ addresses, id, name, site }) => ({
     id,

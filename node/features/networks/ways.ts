@@ -26,7 +26,7 @@ import { routeCommand } from './show.ts'
 import { findTarget, untilFound } from './targets.ts'
 import type { Context, Handlers } from './context.ts'
 
-type Terms = Omit<Change, 'command'>
+type ChangeOptions = Omit<Change, 'command'>
 
 /** The placeholder for an address that has not been issued yet. */
 const UNISSUED: Held = { address: '0.0.0.0', serial: 1 }
@@ -122,7 +122,7 @@ export const NETWORK_WAYS = {
  * Opens an ingress on a host. It issues an address for a new ingress host and for a laptop, and writes the laptop's
  * address into `way`.
  */
-function* open(context: Context, terms: Terms, host: PeerId, way: Opening): Routine<NetworkChange> {
+function* open(context: Context, terms: ChangeOptions, host: PeerId, way: Opening): Routine<NetworkChange> {
   const { dryRun, network } = terms
   const held = network.entries?.[host] === undefined ? { ...UNISSUED } : undefined
   const command: MeshCommand = { kind: 'way-open', network: network.id, host, ...(held && { held }), way }
@@ -144,7 +144,7 @@ function* open(context: Context, terms: Terms, host: PeerId, way: Opening): Rout
   }
 }
 
-const close = (context: Context, terms: Terms, host: PeerId, way: Closing): Routine<NetworkChange> =>
+const close = (context: Context, terms: ChangeOptions, host: PeerId, way: Closing): Routine<NetworkChange> =>
   commit(context, { ...terms, command: { kind: 'way-close', network: terms.network.id, host, way } })
 
 /**

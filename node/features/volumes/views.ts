@@ -21,7 +21,7 @@ import { ask } from '../../toolkit/ask.ts'
 import { diskIn, MIB } from '../../vm/disk-slots.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { volumeDisk } from '../../vm/volume-disks.ts'
-import { isHostLost, nameOfPeer, type Place } from '../../toolkit/lookup.ts'
+import { isHostLost, nameOfPeer, type PeerName } from '../../toolkit/lookup.ts'
 import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 
@@ -169,7 +169,7 @@ export function* measureUse(
   return read.ok ? { ...use, usedBytes: read.value } : use
 }
 
-export type Lost = Place & {
+export type Lost = PeerName & {
   readonly why: string
   /** The VM that is to get the volume at its next start. */
   readonly holderId?: string | undefined

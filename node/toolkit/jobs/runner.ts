@@ -40,7 +40,7 @@ export type Job = {
  * The description of a job. `order` is stored with the job, so that its feature can resume the job after a restart
  * (`interruptedJobs` in ../feature.ts).
  */
-type Terms = { readonly kind: JobKind; readonly subject: string; readonly order?: unknown }
+type JobDescription = { readonly kind: JobKind; readonly subject: string; readonly order?: unknown }
 type Work = (job: Job) => Routine<JobResult> | JobResult
 type Peer = Pick<Context, 'bugs' | 'jobs' | 'ports'>
 
@@ -48,7 +48,7 @@ type Peer = Pick<Context, 'bugs' | 'jobs' | 'ports'>
  * Starts a job, and returns its id once its record is on disk. The work begins then, and runs independently of the
  * caller.
  */
-export function startJob(peer: Peer, terms: Terms, work: Work): Routine<{ job: string }> {
+export function startJob(peer: Peer, terms: JobDescription, work: Work): Routine<{ job: string }> {
   return suspend((resume) => {
     const id = newUlid(peer.ports.clock.wallMs(), peer.ports.dice)
     const run = begin(peer, id, terms)
@@ -60,7 +60,7 @@ export function startJob(peer: Peer, terms: Terms, work: Work): Routine<{ job: s
 }
 
 /** Continues an interrupted job under its id. */
-export const resumeJob = (peer: Peer, id: string, terms: Terms, work: Work): void =>
+export const resumeJob = (peer: Peer, id: string, terms: JobDescription, work: Work): void =>
   begin(peer, id, terms)(work)
 
 /** Ends an interrupted job that cannot continue: a file, a pipe or a URL that it has used may have changed. */
@@ -71,7 +71,11 @@ export function endInterrupted({ jobs }: Peer, { view: { id, kind, peer, subject
   else jobs.end(id, { code: 'JOB_INTERRUPTED', what, peer, next })
 }
 
-function begin({ bugs, jobs, ports }: Peer, id: string, { kind, subject }: Terms): (work: Work) => void {
+function begin(
+  { bugs, jobs, ports }: Peer,
+  id: string,
+  { kind, subject }: JobDescription,
+): (work: Work) => void {
   const cancellation = new AbortController()
   const releases: Release[] = []
   const job: Job = {

@@ -26,7 +26,7 @@ import type { Checker } from './checker.ts'
 export type Bounds = { readonly leaderUs: number; readonly recoveredUs: number }
 
 /** The inputs from which the liveness bounds are computed. */
-type Terms = {
+type LivenessInputs = {
   /** The present election timeout of the group. */
   readonly electionUs: number
   readonly heartbeatUs: number
@@ -63,7 +63,7 @@ const TIMEOUTS = 4
  */
 const ROUNDS = 12
 
-export function boundsOf(terms: Terms): Bounds {
+export function boundsOf(terms: LivenessInputs): Bounds {
   const { electionUs, heartbeatUs, delay, disk, stateBytes, partBytes, clientUs } = terms
   const oneWayUs = delay.minUs + (delay.spreadUs ?? 0) + LATE * delay.meanUs
   const roundUs = 2 * oneWayUs + disk.minUs + LATE * disk.meanUs

@@ -25,7 +25,7 @@ const LEVEL = 3
 
 type Manifests = Pick<ManifestStore, 'get' | 'has' | 'walk'>
 type Index = { readonly places: ChunkPlaces; readonly bases: readonly Base[] }
-type Place = { readonly path: string; readonly at: number; readonly bytes: number }
+type BaseExtent = { readonly path: string; readonly at: number; readonly bytes: number }
 /** An indexed base. Its chunks have consecutive numbers in the index, starting at `first`. */
 type Base = { readonly manifest: Manifest; readonly first: number }
 
@@ -42,7 +42,7 @@ export function openBases(folder: string, manifests: Manifests): Bases {
     index = indexOf(images, manifests)
     return index
   }
-  const placeOf = ({ bases, places }: Index, id: ChunkId): Place | undefined => {
+  const placeOf = ({ bases, places }: Index, id: ChunkId): BaseExtent | undefined => {
     const place = places.get(id)
     const base = place === undefined ? undefined : bases.findLast(({ first }) => first <= place)
     if (place === undefined || base === undefined) return undefined
@@ -109,7 +109,7 @@ async function indexOf(images: readonly ImageId[], manifests: Manifests): Promis
 }
 
 /** Reads a chunk from a base file. Returns `undefined` if the file is missing or too short. */
-async function contentOf({ path, at, bytes }: Place): Promise<Buffer | undefined> {
+async function contentOf({ path, at, bytes }: BaseExtent): Promise<Buffer | undefined> {
   const file = await open(path, 'r').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw error

@@ -18,7 +18,7 @@ import type { PatchBase } from '../../images/patch.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import type { HeldFiles } from '../in-place/held-files.ts'
 import { inWorker } from '../workers/pack-pool.ts'
-import { baseOf, fileOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
+import { baseOf, fileOf, isSamePlace, type Link, type ChunkLocation } from './segment-frame.ts'
 import type { Segments } from './segments.ts'
 
 /**
@@ -31,15 +31,15 @@ const PATCHES_MAX = 64
 /** A frame below this size is stored whole, because a patch would save too little to justify reading its base. */
 const FRAME_BYTES_MIN = 8 * 1024
 
-export type Entry = readonly [ChunkId, Place]
+export type Entry = readonly [ChunkId, ChunkLocation]
 export type NewRecord = { readonly frame: Uint8Array; readonly chunkBytes: number; readonly link?: Link }
 
 type Ports = {
   readonly segments: Pick<Segments, 'frameBytes' | 'read'>
   readonly files: Pick<HeldFiles, 'has' | 'read'>
   readonly inUse: Pick<ChunksInUse, 'markUsed'>
-  readonly places: (ids: readonly ChunkId[]) => Promise<(Place | undefined)[]>
-  readonly placeOf: (id: ChunkId) => Promise<Place | undefined>
+  readonly places: (ids: readonly ChunkId[]) => Promise<(ChunkLocation | undefined)[]>
+  readonly placeOf: (id: ChunkId) => Promise<ChunkLocation | undefined>
 }
 
 /**
@@ -100,7 +100,7 @@ export class ChunkChains {
     return files === 'also absent' || this.#isRoot(entries.at(-1)?.[1]) ? entries : undefined
   }
 
-  #isRoot(place: Place | undefined): boolean {
+  #isRoot(place: ChunkLocation | undefined): boolean {
     const file = fileOf(place)
     return (
       place !== undefined &&

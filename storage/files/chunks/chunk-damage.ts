@@ -20,7 +20,7 @@ import { applyPatch } from '../../images/patch.ts'
 import { isZeros } from '../../zeros.ts'
 import type { ChunkIndex, Damage } from './chunk-index.ts'
 import type { CollectionPorts } from './garbage-collection.ts'
-import { baseOf, isSamePlace, type Link, type Place } from './segment-frame.ts'
+import { baseOf, isSamePlace, type Link, type ChunkLocation } from './segment-frame.ts'
 
 /** The most damaged chunks that are listed. A disk with more is beyond saving, and further chunks only count as missing. */
 const LISTED_MAX = 16_384
@@ -58,7 +58,7 @@ type Ports = Pick<
   readonly checkpoint: () => Promise<void>
   readonly saveDamage: ChunkIndex['saveDamage']
   /** Removes this record of the chunk from the index. */
-  readonly drop: (id: ChunkId, place: Place) => Promise<void>
+  readonly drop: (id: ChunkId, place: ChunkLocation) => Promise<void>
   readonly put: (packed: Packed) => Promise<void>
 }
 
@@ -81,7 +81,7 @@ export class ChunkDamage implements Salvage {
    * Handles a record that has failed its check. Returns true if the chunk could be rebuilt and has a new record.
    * Otherwise lists the chunk as damaged.
    */
-  async noteBadRecord(id: ChunkId, place: Place): Promise<boolean> {
+  async noteBadRecord(id: ChunkId, place: ChunkLocation): Promise<boolean> {
     const remains = await this.#fromRecord(id, place)
     if (remains.lost.length === 0) {
       const record = { frame: pack(remains.content), chunkBytes: place.chunkBytes }
@@ -103,7 +103,7 @@ export class ChunkDamage implements Salvage {
    * Handles a patch whose base is damaged. Returns whether the patched chunk could be rebuilt, which is possible if the
    * patch replaces all bad blocks.
    */
-  async noteBadBase(id: ChunkId, place: Place): Promise<boolean> {
+  async noteBadBase(id: ChunkId, place: ChunkLocation): Promise<boolean> {
     if (this.#listed.has(id)) return false
     const remains = await this.#fromRecord(id, place)
     if (remains.lost.length === 0) await this.#put(remains.content)
@@ -209,19 +209,19 @@ export class ChunkDamage implements Salvage {
    * Returns whether a patch's chain is broken by damage. A chain that ends in a file of an unavailable pool does not
    * count as damaged.
    */
-  async #restsOnDamage(place: Place): Promise<boolean> {
+  async #restsOnDamage(place: ChunkLocation): Promise<boolean> {
     const base = baseOf(place)
     return base !== undefined && (await this.#store.chains.entriesOf(base, 'also absent')) === undefined
   }
 
-  async #fromRecord(id: ChunkId, place: Place): Promise<Remains> {
+  async #fromRecord(id: ChunkId, place: ChunkLocation): Promise<Remains> {
     const { content, lost } = await this.#readRecord(id, place)
     if (chunkIdOf(content) === id) return { content, lost: [] }
     // If the disk reported no error, any block may be wrong, so all blocks count as lost.
     return { content, lost: lost.length > 0 ? lost : allLost(content.length).lost }
   }
 
-  async #readRecord(id: ChunkId, place: Place): Promise<Remains> {
+  async #readRecord(id: ChunkId, place: ChunkLocation): Promise<Remains> {
     const { files, segments } = this.#store
     const { chunkBytes, link } = place
     if (link !== undefined && 'file' in link) {
@@ -244,7 +244,12 @@ export class ChunkDamage implements Salvage {
     }
   }
 
-  async #add(id: ChunkId, { content, lost }: Remains, place?: Place, wasNeverRead = false): Promise<void> {
+  async #add(
+    id: ChunkId,
+    { content, lost }: Remains,
+    place?: ChunkLocation,
+    wasNeverRead = false,
+  ): Promise<void> {
     this.#store.inUse.markUsed(id)
     if (this.#listed.size >= LISTED_MAX) return
     const isKept = this.#listed.size < REMAINS_MAX && (wasNeverRead || !isZeros(content))

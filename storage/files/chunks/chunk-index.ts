@@ -6,7 +6,7 @@
  */
 import type { ChunkId } from '../../../protocols/ids.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
-import { decodeLink, encodeLink, type Place, type Position } from './segment-frame.ts'
+import { decodeLink, encodeLink, type ChunkLocation, type Position } from './segment-frame.ts'
 import { openDatabase, type Change, type Database } from '../../level/database.ts'
 
 /** What the index records about a damaged chunk (chunk-damage.ts). */
@@ -16,7 +16,7 @@ export type Damage = {
   /** The chunk that holds the damaged chunk's readable bytes. */
   readonly remains?: ChunkId | undefined
   /** The location of the record that failed its check. */
-  readonly place?: Place | undefined
+  readonly place?: ChunkLocation | undefined
   /** Whether a capture could not read the chunk, so that its true id is unknown. */
   readonly wasNeverRead: boolean
   readonly foundMs: number
@@ -28,14 +28,14 @@ export type ChunkIndex = {
   readonly damage: ReadonlyMap<ChunkId, Damage>
   /** Records a chunk as damaged, or removes it from the list if `damage` is `undefined`. The write is synced. */
   saveDamage(id: ChunkId, damage: Damage | undefined): Promise<void>
-  get(id: ChunkId): Promise<Place | undefined>
+  get(id: ChunkId): Promise<ChunkLocation | undefined>
   /** Returns the location of each chunk, in the order of `ids`. */
-  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
+  places(ids: readonly ChunkId[]): Promise<(ChunkLocation | undefined)[]>
   /**
    * Adds chunk locations and advances the checkpoint, in one synced write. Callers must make one change at a time.
    * @throws GodwitError DISK_FULL, IO
    */
-  add(places: ReadonlyMap<ChunkId, Place>, checkpoint: Position): Promise<void>
+  add(places: ReadonlyMap<ChunkId, ChunkLocation>, checkpoint: Position): Promise<void>
   /**
    * Removes chunks from the index, at most a few thousand per call. Unless `synced` is set, a power cut may bring them
    * back.
@@ -45,7 +45,7 @@ export type ChunkIndex = {
    * Returns the next `count` chunks after the id `past`, in order, or fewer at the end. An empty `past` starts with the
    * first chunk.
    */
-  page(past: ChunkId | '', count: number): Promise<(readonly [ChunkId, Place])[]>
+  page(past: ChunkId | '', count: number): Promise<(readonly [ChunkId, ChunkLocation])[]>
   /** Returns the last chunk that was scrubbed. A power cut may set this position back. */
   scrubbed(): Promise<ChunkId | ''>
   setScrubbed(upTo: ChunkId | ''): Promise<void>
@@ -127,7 +127,7 @@ function indexOn(
       return found === undefined ? undefined : decode(found)
     },
     async places(ids) {
-      const found: (Place | undefined)[] = []
+      const found: (ChunkLocation | undefined)[] = []
       for (let at = 0; at < ids.length; at += KEYS_MAX)
         for (const value of await database.getMany(ids.slice(at, at + KEYS_MAX).map(keyOf)))
           found.push(value === undefined ? undefined : decode(value))
@@ -208,14 +208,14 @@ function combineLookups<K, V>(lookUp: (keys: readonly K[]) => Promise<V[]>): (ke
 const keyOf = (id: ChunkId): Buffer => Buffer.from(id, 'hex')
 const idOf = (key: Uint8Array): ChunkId => Buffer.from(key).toString('hex')
 
-function encode({ segment, offset, frameBytes, chunkBytes, link }: Place): Buffer {
+function encode({ segment, offset, frameBytes, chunkBytes, link }: ChunkLocation): Buffer {
   const value = Buffer.alloc(PLACE_BYTES)
   for (const [i, number] of [segment, offset, frameBytes, chunkBytes].entries())
     value.writeUInt32BE(number, i * 4)
   return link === undefined ? value : Buffer.concat([value, encodeLink(link)])
 }
 
-function decode(value: Uint8Array): Place {
+function decode(value: Uint8Array): ChunkLocation {
   const view = Buffer.from(value.buffer, value.byteOffset, value.length)
   const [segment = 0, offset = 0, frameBytes = 0, chunkBytes = 0] = [0, 4, 8, 12].map((at) =>
     view.readUInt32BE(at),

@@ -36,7 +36,7 @@ import { InPlace } from '../in-place/in-place.ts'
 import { fileFailure } from '../system/durable.ts'
 import { type FrameKeys, NO_KEYS } from './frame-keys.ts'
 import { limitRate } from '../system/background-rate.ts'
-import { baseOf, fileOf, isSamePlace, type Place, type Position } from './segment-frame.ts'
+import { baseOf, fileOf, isSamePlace, type ChunkLocation, type Position } from './segment-frame.ts'
 import type { Mount } from '../system/mount.ts'
 import { SegmentHomes, type StorePools } from './segment-homes.ts'
 import { type SegmentsOptions, segmentsIn } from './segments.ts'
@@ -48,7 +48,7 @@ export type FileChunkStore = ChunkStore & {
    */
   readonly segmentFiles: { readonly folder: string; readonly keys: FrameKeys; readonly home: string }
   /** Returns the location of each chunk's frame in the segments, in the order of `ids`. */
-  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]>
+  places(ids: readonly ChunkId[]): Promise<(ChunkLocation | undefined)[]>
   readonly chains: Pick<ChunkChains, 'contentOf' | 'entriesOf'>
   readonly files: HeldFiles
   readonly inPlace: InPlace
@@ -104,7 +104,7 @@ export async function openChunkStore(
   if (!index.ok) return index
   try {
     if (options.keys?.writing !== undefined) await index.value.allow('encrypted')
-    const unindexed = new Map<ChunkId, Place>()
+    const unindexed = new Map<ChunkId, ChunkLocation>()
     let store: SegmentedChunkStore | undefined
     const homes = await SegmentHomes.find(join(folder, 'segments'), options.pools)
     const segments = await segmentsIn(homes, {
@@ -139,7 +139,7 @@ class SegmentedChunkStore implements FileChunkStore {
   readonly #mount: Mount
   #isReady = false
   readonly #index: ChunkIndex
-  readonly #unindexed: Map<ChunkId, Place>
+  readonly #unindexed: Map<ChunkId, ChunkLocation>
   #unindexedBytes = 0
   /** The chunks that are known to be missing, so that writing them needs no look-up. */
   readonly #absent = new Set<ChunkId>()
@@ -169,7 +169,7 @@ class SegmentedChunkStore implements FileChunkStore {
     }: { readonly folder: string; readonly homes: SegmentHomes; readonly keys: FrameKeys },
     segments: Segments,
     index: ChunkIndex,
-    unindexed: Map<ChunkId, Place>,
+    unindexed: Map<ChunkId, ChunkLocation>,
   ) {
     this.#folder = folder
     this.#mount = homes.mount
@@ -255,7 +255,7 @@ class SegmentedChunkStore implements FileChunkStore {
       const patches = of === 'frames' ? ids.filter((_, at) => baseOf(places[at]) !== undefined) : []
       const whole = await this.chains.areWhole(patches)
       const broken = new Set(patches.filter((_, at) => !whole[at]))
-      const sizeOf = (place: Place): number => {
+      const sizeOf = (place: ChunkLocation): number => {
         const file = fileOf(place)
         if (file !== undefined && !this.files.has(file)) return 0
         return of === 'records' && file === undefined ? place.frameBytes : this.#segments.frameBytes(place)
@@ -264,11 +264,11 @@ class SegmentedChunkStore implements FileChunkStore {
     })
   }
 
-  places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]> {
+  places(ids: readonly ChunkId[]): Promise<(ChunkLocation | undefined)[]> {
     return this.#whilePresent(() => this.#places(ids))
   }
 
-  async #places(ids: readonly ChunkId[]): Promise<(Place | undefined)[]> {
+  async #places(ids: readonly ChunkId[]): Promise<(ChunkLocation | undefined)[]> {
     if (ids.some((id) => this.#forgetting?.ids.has(id) === true)) await this.#forgetting?.done
     if (this.#replacing.size > 0) await Promise.all(ids.flatMap((id) => this.#replacing.get(id) ?? []))
     // `#unindexed` is read before the index, so a chunk that a checkpoint moves meanwhile is found in one of the two.
@@ -453,7 +453,10 @@ class SegmentedChunkStore implements FileChunkStore {
     return ok(undefined)
   }
 
-  async #replace(id: ChunkId, decide: (place: Place | undefined) => NewRecord | undefined): Promise<void> {
+  async #replace(
+    id: ChunkId,
+    decide: (place: ChunkLocation | undefined) => NewRecord | undefined,
+  ): Promise<void> {
     while (this.#writing.has(id)) await this.#writing.get(id)
     const own = this.#outcome(async () => {
       const record = decide(await this.#storedPlaceOf(id))
@@ -526,12 +529,12 @@ class SegmentedChunkStore implements FileChunkStore {
     }
   }
 
-  async #placeOf(id: ChunkId): Promise<Place | undefined> {
+  async #placeOf(id: ChunkId): Promise<ChunkLocation | undefined> {
     if (this.#replacing.has(id)) await this.#replacing.get(id)
     return this.#storedPlaceOf(id)
   }
 
-  async #storedPlaceOf(id: ChunkId): Promise<Place | undefined> {
+  async #storedPlaceOf(id: ChunkId): Promise<ChunkLocation | undefined> {
     if (this.#forgetting?.ids.has(id) === true) await this.#forgetting.done
     return this.#unindexed.get(id) ?? this.#unlessLost(await this.#index.get(id))
   }
@@ -540,7 +543,7 @@ class SegmentedChunkStore implements FileChunkStore {
    * Returns the location, or `undefined` if its segment is empty because its pool was given up (segment-homes.ts). A
    * reference into a file survives that, because the index holds all of it.
    */
-  #unlessLost(place: Place | undefined): Place | undefined {
+  #unlessLost(place: ChunkLocation | undefined): ChunkLocation | undefined {
     const isLost =
       place !== undefined && fileOf(place) === undefined && this.#segments.sizes().get(place.segment) === 0
     return isLost ? undefined : place
@@ -585,7 +588,7 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   /** Removes a chunk that changed on disk, so that it can be fetched and written again. */
-  #removeDamaged(id: ChunkId, bad: Place): Promise<void> {
+  #removeDamaged(id: ChunkId, bad: ChunkLocation): Promise<void> {
     return this.#enqueue(async () => {
       if (isSamePlace(this.#unindexed.get(id), bad)) {
         this.#unindexed.delete(id)

@@ -22,7 +22,7 @@ import {
   pauseAfter,
 } from '../../images/manifest.ts'
 import type { FileChunkStore } from './chunk-store.ts'
-import { fileOf, type Place, positionOf } from './segment-frame.ts'
+import { fileOf, type ChunkLocation, positionOf } from './segment-frame.ts'
 
 const RECORD_BYTES = 16 + HASH_BYTES
 const IN_CHAIN = 2 ** 32 - 1
@@ -31,7 +31,7 @@ export const POSITION_BYTES = 4_096
 /** The number of ids in one look-up, which takes a few milliseconds. */
 const LOOKUP_IDS = 1_024
 
-export type FramePlace = Omit<Place, 'chunkBytes' | 'link'> & {
+export type FramePlace = Omit<ChunkLocation, 'chunkBytes' | 'link'> & {
   readonly index: number
   readonly id: ChunkId
   /** For a patch, the frames to which it is applied, starting with the deepest base. */
@@ -89,7 +89,7 @@ async function* chunksOf(manifest: Manifest): AsyncGenerator<Wanted[]> {
   }
 }
 
-function record(index: number, id: ChunkId, place: Place): Buffer {
+function record(index: number, id: ChunkId, place: ChunkLocation): Buffer {
   const file = fileOf(place)
   const numbers =
     file === undefined

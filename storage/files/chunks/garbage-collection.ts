@@ -40,7 +40,7 @@ import {
   HEADER_BYTES,
   isSamePlace,
   LINK_BYTES,
-  type Place,
+  type ChunkLocation,
   positionOf,
 } from './segment-frame.ts'
 import type { Segments } from './segments.ts'
@@ -56,15 +56,15 @@ export type CollectionPorts = {
   readonly checkpoint: () => Promise<void>
   /** Makes a checkpoint, and also fails if records were lost since the hold was taken. */
   readonly sync: (hold: Hold) => Promise<void>
-  readonly places: (ids: readonly ChunkId[]) => Promise<(Place | undefined)[]>
-  readonly placeOf: (id: ChunkId) => Promise<Place | undefined>
+  readonly places: (ids: readonly ChunkId[]) => Promise<(ChunkLocation | undefined)[]>
+  readonly placeOf: (id: ChunkId) => Promise<ChunkLocation | undefined>
   /**
    * Replaces a chunk's record with the record that `decide` returns, given the current location. Other callers that
    * look up or write the chunk wait meanwhile.
    */
   readonly replace: (
     id: ChunkId,
-    decide: (place: Place | undefined) => NewRecord | undefined,
+    decide: (place: ChunkLocation | undefined) => NewRecord | undefined,
   ) => Promise<void>
   /** Removes each chunk from the index unless its record has changed, and syncs the index. A look-up of such a chunk waits until then. */
   readonly forget: (entries: readonly Entry[]) => Promise<void>
@@ -405,4 +405,4 @@ class Sweep {
   }
 }
 
-const extentOf = (place: Place): Extent => ({ start: positionOf(place), length: place.chunkBytes })
+const extentOf = (place: ChunkLocation): Extent => ({ start: positionOf(place), length: place.chunkBytes })

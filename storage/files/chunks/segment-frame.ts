@@ -33,7 +33,7 @@ const [PATCH, REFERENCE] = [1, 2]
 const ABOUT_BYTES = HEADER_BYTES - 4
 
 /** The location of a frame in a segment. `offset` is that of its header, and `frameBytes` is the size of its payload. */
-export type Place = {
+export type ChunkLocation = {
   readonly segment: number
   readonly offset: number
   readonly frameBytes: number
@@ -50,17 +50,17 @@ export type Link = { readonly wholeBytes: number } & (
   | { readonly file: number; readonly position: number }
 )
 
-export const baseOf = (place: Place | undefined): ChunkId | undefined =>
+export const baseOf = (place: ChunkLocation | undefined): ChunkId | undefined =>
   place?.link !== undefined && 'base' in place.link ? place.link.base : undefined
 
-export const fileOf = (place: Place | undefined): number | undefined =>
+export const fileOf = (place: ChunkLocation | undefined): number | undefined =>
   place?.link !== undefined && 'file' in place.link ? place.link.file : undefined
 
 /** Returns the position in its file that a reference points to, or 0 for other records. */
-export const positionOf = ({ link }: Place): number =>
+export const positionOf = ({ link }: ChunkLocation): number =>
   link !== undefined && 'file' in link ? link.position : 0
 
-export const isSamePlace = (a: Place | undefined, b: Place): boolean =>
+export const isSamePlace = (a: ChunkLocation | undefined, b: ChunkLocation): boolean =>
   a?.segment === b.segment && a.offset === b.offset
 
 export function encodeLink(link: Link): Buffer {

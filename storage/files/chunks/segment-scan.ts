@@ -10,7 +10,7 @@ import {
   HEAD_BYTES,
   HEADER_BYTES,
   keyIn,
-  type Place,
+  type ChunkLocation,
 } from './segment-frame.ts'
 
 /**
@@ -21,7 +21,7 @@ export async function scanSegment(
   file: FileHandle,
   segment: number,
   from: number,
-  found: (id: ChunkId, place: Place) => void,
+  found: (id: ChunkId, place: ChunkLocation) => void,
 ): Promise<number> {
   const { size } = await file.stat()
   const head = Buffer.alloc(HEADER_BYTES)

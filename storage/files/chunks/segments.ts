@@ -16,7 +16,14 @@ import { DISK_RESERVE_SHARE, SEGMENT_BYTES_MAX } from '../../../protocols/limits
 import { namingFullDisk } from '../system/durable.ts'
 import { openFiles, type OpenFiles } from './open-files.ts'
 import { type FrameKeys, mustHave, NO_KEYS, SEALED_BYTES } from './frame-keys.ts'
-import { encodeRecord, frameIn, HEADER_BYTES, type Link, type Place, type Position } from './segment-frame.ts'
+import {
+  encodeRecord,
+  frameIn,
+  HEADER_BYTES,
+  type Link,
+  type ChunkLocation,
+  type Position,
+} from './segment-frame.ts'
 import { pathOf, type SegmentHomes } from './segment-homes.ts'
 import { keyOfSegment, scanSegment } from './segment-scan.ts'
 
@@ -25,9 +32,9 @@ export type Segments = {
    * Appends a frame, and resolves when the kernel has it. If the disk is full, the promise rejects and nothing of the
    * frame remains.
    */
-  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place>
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<ChunkLocation>
   /** Reads a frame. Returns `undefined` if the frame is missing, has changed on disk, or is in a bad sector. */
-  read(id: ChunkId, place: Place): Promise<Uint8Array | undefined>
+  read(id: ChunkId, place: ChunkLocation): Promise<Uint8Array | undefined>
   /**
    * Syncs all earlier appends, and returns the position up to which data is on disk. Rejects if some of these appends
    * were lost.
@@ -36,7 +43,7 @@ export type Segments = {
   /** Returns the size of every segment, keyed by its number. */
   sizes(): ReadonlyMap<number, number>
   /** Returns the size that the chunk at this location has as a whole, unencrypted frame. */
-  frameBytes(place: Place): number
+  frameBytes(place: ChunkLocation): number
   /** Returns the size that a new frame takes on disk. */
   recordBytes(frame: Uint8Array): number
   /** Returns whether the segment's encryption key, or lack of one, differs from that of new frames. */
@@ -74,7 +81,7 @@ type QueuedFrame = {
   readonly bytes: number
   readonly chunkBytes: number
   readonly link: Link | undefined
-  readonly resolve: (place: Place) => void
+  readonly resolve: (place: ChunkLocation) => void
   readonly reject: (error: unknown) => void
 }
 
@@ -85,7 +92,7 @@ export type SegmentsOptions = {
   readonly keys?: FrameKeys
   /** The position from which the segments are scanned. `found` is called for each frame after it. */
   readonly from: Position
-  readonly found: (id: ChunkId, place: Place) => void
+  readonly found: (id: ChunkId, place: ChunkLocation) => void
   /** Reports that the last segment was truncated at `from`, because later appends could not be synced. */
   readonly lost: (from: Position, why: unknown) => void
   /** Replaces `datasync` in tests. */
@@ -152,7 +159,7 @@ async function openSegments(homes: SegmentHomes, opening: SegmentsOptions): Prom
     const file = await open(pathOf(folder, segment), 'r+')
     try {
       const start = segment === opening.from.segment ? opening.from.offset : 0
-      const found: (readonly [ChunkId, Place])[] = []
+      const found: (readonly [ChunkId, ChunkLocation])[] = []
       const offset = await scanSegment(
         file,
         segment,
@@ -249,7 +256,7 @@ class SegmentFiles implements Segments {
     this.#files = openFiles((segment) => pathOf(homes.folder, segment))
   }
 
-  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<Place> {
+  append(id: ChunkId, frame: Uint8Array, chunkBytes: number, link?: Link): Promise<ChunkLocation> {
     return new Promise((resolve, reject) => {
       const buffers = encodeRecord(id, frame, chunkBytes, this.#keys.writing, link)
       const bytes = buffers.reduce((sum, { length }) => sum + length, 0)
@@ -258,7 +265,7 @@ class SegmentFiles implements Segments {
     })
   }
 
-  async read(id: ChunkId, { segment, offset, frameBytes }: Place): Promise<Uint8Array | undefined> {
+  async read(id: ChunkId, { segment, offset, frameBytes }: ChunkLocation): Promise<Uint8Array | undefined> {
     const { buffer, byteLength } = lend(HEADER_BYTES + frameBytes)
     const record = Buffer.from(buffer, 0, byteLength)
     const exists = await this.#files.read(segment, record, offset)
@@ -287,7 +294,7 @@ class SegmentFiles implements Segments {
     return this.#sizes
   }
 
-  frameBytes({ segment, frameBytes, link }: Place): number {
+  frameBytes({ segment, frameBytes, link }: ChunkLocation): number {
     return link?.wholeBytes ?? frameBytes - ((this.#keyed.get(segment) ?? 0) === 0 ? 0 : SEALED_BYTES)
   }
 
@@ -396,7 +403,7 @@ class SegmentFiles implements Segments {
     this.#end = { segment, offset }
     this.#sizes.set(segment, offset)
     this.#keyed.set(segment, this.#keys.writing?.id ?? 0)
-    for (const [i, { resolve }] of group.entries()) resolve(places[i] as Place)
+    for (const [i, { resolve }] of group.entries()) resolve(places[i] as ChunkLocation)
     if (!this.#isSyncingAhead && offset - this.#synced >= SYNC_AHEAD_BYTES) void this.#syncAhead()
   }
 

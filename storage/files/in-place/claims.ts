@@ -11,7 +11,7 @@
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { ChunkNames } from '../../images/chunk-names.ts'
 import { type CollectionPorts, keepBases } from '../chunks/garbage-collection.ts'
-import { fileOf, type Place } from '../chunks/segment-frame.ts'
+import { fileOf, type ChunkLocation } from '../chunks/segment-frame.ts'
 
 /**
  * The chunks in use, split by user. `own` has those that a pool's VMs and their recovery points need. `others` has
@@ -64,7 +64,7 @@ export class Claims {
     return !this.#isInPool(end) && !this.#store.files.isInDataFolder(file)
   }
 
-  #isInPool(place: Place): boolean {
+  #isInPool(place: ChunkLocation): boolean {
     const { files, segments } = this.#store
     const file = fileOf(place)
     if (file !== undefined) return files.folderOf(file) === this.#folder

@@ -35,7 +35,7 @@ import type { ChunkAt, Compared, ComparedChunk, Writes } from './overlaid-chunks
 import { locateChunks } from './overlaid-reads.ts'
 import type { OverlayFile } from './overlay-file.ts'
 import { inWorker, JOB_BYTES, type PackPool, WORKERS } from '../workers/pack-pool.ts'
-import { fileOf, type Place } from '../chunks/segment-frame.ts'
+import { fileOf, type ChunkLocation } from '../chunks/segment-frame.ts'
 
 const MIB = 1024 ** 2
 /** The most bytes of changed blocks that wait in memory for the sync of their batch. */
@@ -398,12 +398,12 @@ export class InPlace {
   async #vacate(
     [id, file, position]: readonly [ChunkId, number, number],
     marked: ChunkNames,
-    recordOf: (place: Place) => Promise<NewRecord>,
+    recordOf: (place: ChunkLocation) => Promise<NewRecord>,
   ): Promise<void> {
     const { inUse, replace } = this.#store
     let record: NewRecord | undefined
-    let wanted: Place | undefined
-    const decide = (place: Place | undefined): NewRecord | undefined => {
+    let wanted: ChunkLocation | undefined
+    const decide = (place: ChunkLocation | undefined): NewRecord | undefined => {
       if (place === undefined || !isAt(place, file, position)) return undefined
       const isWanted = record === undefined && (marked.has(id) || inUse.isInUse(id))
       if (isWanted) wanted = place
@@ -426,7 +426,7 @@ const frameOf = async (content: Uint8Array): Promise<NewRecord> => ({
   chunkBytes: content.length,
 })
 
-const isAt = (place: Place | undefined, file: number, position: number): boolean =>
+const isAt = (place: ChunkLocation | undefined, file: number, position: number): boolean =>
   place?.link !== undefined &&
   'file' in place.link &&
   place.link.file === file &&

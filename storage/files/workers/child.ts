@@ -11,7 +11,7 @@ import { extname } from 'node:path'
 import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
-type Terms = {
+type ChildOptions = {
   /** The child's source file. An installed package has the compiled file in its place. */
   readonly file: URL
   readonly args?: readonly string[]
@@ -36,7 +36,7 @@ export class Child {
   isEnding = false
   readonly #process: ChildProcess
 
-  constructor({ args = [], env, errorOf, file, handlers = {}, idleMs }: Terms) {
+  constructor({ args = [], env, errorOf, file, handlers = {}, idleMs }: ChildOptions) {
     const child = fork(new URL(file.href.replace(/\.ts$/, extname(import.meta.filename))), args, {
       execArgv: ['--max-semi-space-size=2'],
       env: { ...process.env, ...compiledCode(), ...env },

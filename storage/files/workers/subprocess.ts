@@ -41,7 +41,7 @@ export function startProgram(
 }
 
 /** The options of `runToEnd`. With `detached`, reaching a limit also kills the processes that the program has started. */
-type Terms = Pick<SpawnOptions, 'cwd' | 'detached' | 'env' | 'signal' | 'stdio'> & {
+type SubprocessOptions = Pick<SpawnOptions, 'cwd' | 'detached' | 'env' | 'signal' | 'stdio'> & {
   readonly input?: string | undefined
   readonly timeoutMs?: number
   /** The size limit of standard output and, separately, of standard error. */
@@ -57,7 +57,7 @@ type Limit = 'timeout' | 'output' | 'cancel'
 type Result = Exit & { readonly stdout: Buffer; readonly killedFor: Limit | undefined }
 
 /** Runs a program until it ends or meets a limit. Its output is complete if its status is 0. */
-export async function runToEnd(argv: readonly string[], terms: Terms): Promise<Result> {
+export async function runToEnd(argv: readonly string[], terms: SubprocessOptions): Promise<Result> {
   const { isForeign, input, outputBytesMax = OUTPUT_BYTES_MAX, signal, timeoutMs, ...options } = terms
   signal?.throwIfAborted()
   const { child, ended } = startProgram(argv, options)

@@ -20,7 +20,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
-type Terms = {
+type ThreadOptions = {
   /** The thread's source file. An installed package has the compiled file in its place. */
   readonly file: URL
   readonly heapMiB: number
@@ -77,7 +77,7 @@ export class Thread {
     file,
     handlers = {},
     heapMiB,
-  }: Terms) {
+  }: ThreadOptions) {
     const flags = this.#flags
     const { port1: blocking, port2: answers } = new MessageChannel()
     const worker = new Worker(new URL(file.href.replace(/\.ts$/, extname(import.meta.filename))), {

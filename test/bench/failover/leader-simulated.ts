@@ -7,9 +7,9 @@ import { runBatch } from '../../../simulator/batch.ts'
 import { CORES } from '../../../simulator/raft/cores.ts'
 import { type Row, row } from '../bench.ts'
 
-type Terms = { readonly quick: boolean; readonly print: (line: string) => void }
+type RunOptions = { readonly quick: boolean; readonly print: (line: string) => void }
 
-export async function simulated({ quick, print }: Terms): Promise<Row[]> {
+export async function simulated({ quick, print }: RunOptions): Promise<Row[]> {
   const total = async (scenario: string, seeds: number) => {
     const report = await runBatch(CORES, { firstSeed: 1, seeds, scenario })
     if (!report.ok) throw new Error(`${scenario}: seeds ${report.failed.join(' ')} did not hold`)

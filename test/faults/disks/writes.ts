@@ -7,8 +7,8 @@ export const CHUNK = 512
 /** Writes begin and end at multiples of a sector, a block, a cluster of qcow2 or a chunk. */
 const ALIGNMENTS = [1, 8, 8, 128, CHUNK, CHUNK]
 
-type Place = Pick<Order, 'count' | 'disk' | 'sector'>
-type Kind = (place: Place, dice: Random, disks: Disks) => Order
+type SectorRange = Pick<Order, 'count' | 'disk' | 'sector'>
+type Kind = (place: SectorRange, dice: Random, disks: Disks) => Order
 
 let unusedStamp = 1
 
@@ -19,7 +19,7 @@ function freshStamps(count: number): number {
   return unusedStamp - count
 }
 
-export const noise = (place: Place): Order => ({
+export const noise = (place: SectorRange): Order => ({
   kind: 'write',
   ...place,
   stamp: freshStamps(place.count),
@@ -68,7 +68,7 @@ const KINDS: readonly Kind[] = [
 ]
 
 /** A range of one disk behind its first MiB. Some end with the disk's last sector. */
-export function drawPlace(dice: Random, disks: Disks, mostMiB: number): Place {
+export function drawPlace(dice: Random, disks: Disks, mostMiB: number): SectorRange {
   const disk = dice.chance(0.7) ? 0 : dice.below(disks.length)
   const room = (disks[disk] as Stamps).length - MIB
   const unit = dice.pick(ALIGNMENTS)

@@ -1,10 +1,18 @@
 import test from 'ava'
 import { STANDING_PEERS, WATCH_METERED_MS, WATCH_MS } from '../../../protocols/limits.ts'
 import { RANK } from '../../../protocols/membership/claim.ts'
-import { choose, type Layout, layoutOf, type Place } from '../../../protocols/membership/neighbours.ts'
+import {
+  choose,
+  type Layout,
+  layoutOf,
+  type NeighbourCandidate,
+} from '../../../protocols/membership/neighbours.ts'
 import { World } from '../../../simulator/world.ts'
 
-const placesOf = (count: number, more: (n: number) => Partial<Place> = () => ({})): Place[] =>
+const placesOf = (
+  count: number,
+  more: (n: number) => Partial<NeighbourCandidate> = () => ({}),
+): NeighbourCandidate[] =>
   Array.from({ length: count }, (_, n) => ({
     peer: `p${n}`,
     site: `s${n}`,
@@ -13,7 +21,7 @@ const placesOf = (count: number, more: (n: number) => Partial<Place> = () => ({}
     ...more(n),
   }))
 
-const chosenBy = (self: string, places: Place[], alive = places, connected = alive) =>
+const chosenBy = (self: string, places: NeighbourCandidate[], alive = places, connected = alive) =>
   choose(
     layoutOf(self, places) as Layout,
     (peer) => (alive.some((each) => each.peer === peer) ? RANK.alive : RANK.unreachable),
@@ -30,7 +38,7 @@ test('whichever peers are gone or metered, each live site is watched, and compar
     })
     const alive = places.filter(() => random.chance(0.7))
     const chosen = new Map(alive.map(({ peer }) => [peer, chosenBy(peer, places, alive)]))
-    const isWatched = ({ peer }: Place) =>
+    const isWatched = ({ peer }: NeighbourCandidate) =>
       chosen.values().some(({ probed }) => (probed.get(peer) ?? Infinity) <= WATCH_METERED_MS)
     for (const hosts of Map.groupBy(alive, ({ site }) => site).values())
       t.true(hosts.some(isWatched), `seed ${seed}`)

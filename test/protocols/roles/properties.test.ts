@@ -25,9 +25,9 @@ const groupArb = fc.record({
   keepsAll: fc.boolean(),
 })
 
-type Terms = typeof groupArb extends fc.Arbitrary<infer T> ? T : never
+type DrawnGroup = typeof groupArb extends fc.Arbitrary<infer T> ? T : never
 
-function groupOf({ hosts, voters, site, keepsAll }: Terms): ModelGroup {
+function groupOf({ hosts, voters, site, keepsAll }: DrawnGroup): ModelGroup {
   const all: Host[] = hosts.map(({ place, ownUplink, rtt, ...rest }, n) =>
     host(`p${String(n).padStart(2, '0')}`, site ? 'a' : place.site, {
       ...rest,

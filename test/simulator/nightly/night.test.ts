@@ -1,7 +1,7 @@
 import test from 'ava'
 import type { Thread } from '../../../simulator/batch.ts'
 import { fewestPeers } from '../../../simulator/nightly/fewest-peers.ts'
-import { shrunk, type Terms, walk } from '../../../simulator/nightly/night.ts'
+import { shrunk, type NightOptions, walk } from '../../../simulator/nightly/night.ts'
 import { summary } from '../../../simulator/nightly/summary.ts'
 
 /** Seeds of `bad` fail; those of `odd` never give the same hash twice. */
@@ -20,7 +20,7 @@ const subjects = ['good', 'bad', 'odd'].map((name) => {
   }
 })
 
-const night = (terms: Partial<Terms>) => {
+const night = (terms: Partial<NightOptions>) => {
   let left = 9
   return walk({
     subjects,

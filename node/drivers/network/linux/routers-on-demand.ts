@@ -21,7 +21,7 @@ const PLAN = { withinMs: 10_000, lookMs: 50 }
 /** The PKCS #8 prefix before the 32 bytes of an X25519 private key. */
 const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex')
 
-type Terms = {
+type RouterOptions = {
   readonly peer: PeerId
   /** The peer's secret seed, from which the WireGuard keys for laptop access are derived. */
   readonly seed: Uint8Array
@@ -32,7 +32,7 @@ export function routersOnDemand({
   peer,
   seed,
   underlay,
-}: Terms): Routers & Taps & { close(): Promise<void> } {
+}: RouterOptions): Routers & Taps & { close(): Promise<void> } {
   // The routers' files are in /run, because dnsmasq may not enter the data folder. Like the routers, they are gone
   // after a reboot.
   const folder = `/run/godwit-routers-${peer}`

@@ -44,7 +44,7 @@ export const NO_HOLES = { 'pass-discard-snapshot': false }
 
 export type Exported = { readonly slot: number; readonly path: string }
 
-type Terms = Omit<CopyAddress, 'port'> & {
+type CopyDaemonOptions = Omit<CopyAddress, 'port'> & {
   /** The name of the VM, for error messages. */
   readonly name: string
   readonly disks: readonly Exported[]
@@ -56,7 +56,7 @@ type Terms = Omit<CopyAddress, 'port'> & {
  * Starts a copy's daemon, and returns its port once it serves every disk. No daemon may be running for this folder, and
  * a failed start leaves none running.
  */
-export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<number> {
+export async function startDaemon(folder: MachineFolder, terms: CopyDaemonOptions): Promise<number> {
   const { host, key, name, ports } = terms
   const [missing] = missingTools(COPY_TOOLS)
   if (missing !== undefined) throw toolMissing(missing.tool)
@@ -90,7 +90,7 @@ export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<
   }
 }
 
-async function commandLine(home: string, { disks, session }: Terms): Promise<string[]> {
+async function commandLine(home: string, { disks, session }: CopyDaemonOptions): Promise<string[]> {
   const option = (name: string, value: object): string[] => [`--${name}`, JSON.stringify(value)]
   const line = [
     ...option('object', { 'qom-type': 'tls-creds-psk', id: 'tls', endpoint: 'server', dir: home }),

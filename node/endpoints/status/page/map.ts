@@ -8,8 +8,8 @@ import { tunnelTable } from './tunnels.ts'
 import { html, type Markup } from './markup.ts'
 import { many, measured, percent, span } from './phrases.ts'
 
-type Place = { readonly x: number; readonly y: number; readonly onLeft: boolean }
-type Line = { readonly link: Link; readonly kind: LinkKind; readonly a: Place; readonly b: Place }
+type MapPosition = { readonly x: number; readonly y: number; readonly onLeft: boolean }
+type Line = { readonly link: Link; readonly kind: LinkKind; readonly a: MapPosition; readonly b: MapPosition }
 type Plan = {
   readonly data: PageData
   readonly nowMs: number
@@ -18,7 +18,7 @@ type Plan = {
   readonly crowd: boolean
   /** Whether the map is as narrow as on a phone. */
   readonly tight: boolean
-  readonly places: ReadonlyMap<string, Place>
+  readonly places: ReadonlyMap<string, MapPosition>
 }
 
 /** The kinds of links between other sites that are drawn even on a crowded map. */
@@ -91,7 +91,7 @@ function planOf(data: PageData, width: number): Plan {
   const step = crowd ? (tight ? 25 : 27) : tight ? 84 : rows < 2 ? 70 : 112
   const height = rows * step + 16
   const room = tight ? (crowd ? 88 : 106) : crowd ? 165 : 130
-  const places = new Map<string, Place>()
+  const places = new Map<string, MapPosition>()
   around.forEach((site, nth) => {
     const onLeft = nth < left
     const [count, at] = onLeft ? [left, nth] : [around.length - left, nth - left]

@@ -7,7 +7,7 @@ import { peerOf } from '../../../../protocols/raft/member.ts'
 import type { Routine } from '../../../base/routine.ts'
 import { siteGroupOf } from '../../../state/genesis.ts'
 import { isRemoved, peersOfSite } from '../../../state/mesh.ts'
-import { connectedOf, nameOfPeer, type Place, uniqueNameOf } from '../../../toolkit/lookup.ts'
+import { connectedOf, nameOfPeer, type PeerName, uniqueNameOf } from '../../../toolkit/lookup.ts'
 import { findHolders } from '../../mesh/log-holders.ts'
 import type { Context } from '../context.ts'
 
@@ -93,7 +93,7 @@ function lostGroupOf(
 /** A site whose majority was removed. `holder` has its log, or a copy of it. */
 export type LostGroup = {
   readonly name: string
-  readonly holder: Place | undefined
+  readonly holder: PeerName | undefined
   /**
    * The peers that may have a newer copy of the log but have not answered. The field is undefined until the peers have
    * been asked.

@@ -1,6 +1,6 @@
 /** Computes how many VMs of a fleet a site should run. The code is pure. */
 import { isActive, type WallTime } from '../../../../protocols/rate/schedule.ts'
-import type { Terms } from './revision.ts'
+import type { RenderedRevision } from './revision.ts'
 
 /** The period over which CPU load is averaged, so that a boot or a single request does not trigger a scale-up. */
 export const LOAD_MS = 60_000
@@ -14,7 +14,7 @@ const TOLERANCE = 1.1
  * @param loads The load averages since the count last changed, newest last. Each is the sum of the VMs' busy shares.
  */
 export function countOf(
-  { cpu, hours, max, min }: Terms['count'],
+  { cpu, hours, max, min }: RenderedRevision['count'],
   present: number,
   loads: readonly number[],
   time: () => WallTime,

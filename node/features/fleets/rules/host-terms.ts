@@ -10,12 +10,15 @@ import { fileSchema } from '../../../base/config/config-schema.ts'
 import { checkValue } from '../../../base/config/yaml.ts'
 import { digestOf } from '../../../vm/spec-digest.ts'
 import { refuser, termsOf, timeZoneOf, withCells } from './render.ts'
-import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
+import type { FleetImage, Revision, SiteRow, RenderedRevision } from './revision.ts'
 import { hostFleetKeys, msOf, outcomeOf } from './template.ts'
 
 type Content = Parameters<typeof termsOf>[0]
 
-export type HostTerms = Pick<Terms, 'bakeMs' | 'deadlineMs' | 'digest' | 'images' | 'timeZone' | 'window'> & {
+export type HostTerms = Pick<
+  RenderedRevision,
+  'bakeMs' | 'deadlineMs' | 'digest' | 'images' | 'timeZone' | 'window'
+> & {
   /** The release images, by Debian's architecture name or under `any`. If there are none, the hosts keep their release. */
   readonly releases: Readonly<Record<string, FleetImage>>
   /** The text of the fleet's configuration file, or an empty string if there is no such file. */
@@ -79,5 +82,5 @@ export function hostTermsOf(
 }
 
 /** Renders a revision for one site, whether the fleet consists of VMs or of hosts. */
-export const anyTermsOf = (revision: Content, site: string): Outcome<HostTerms | Terms> =>
+export const anyTermsOf = (revision: Content, site: string): Outcome<HostTerms | RenderedRevision> =>
   isOfHosts(revision) ? hostTermsOf(revision, site) : termsOf(revision, site)

@@ -3,11 +3,11 @@
  * would lose the data of a disk without `replace`.
  */
 import type { Mistake } from '../../../base/config/yaml.ts'
-import type { Terms } from './revision.ts'
+import type { RenderedRevision } from './revision.ts'
 import { diskIn, slotted } from '../../../vm/disk-slots.ts'
 import { isContainer } from '../../../vm/runtimes.ts'
 
-type Disks = Pick<Terms, 'replace' | 'spec'>
+type Disks = Pick<RenderedRevision, 'replace' | 'spec'>
 
 export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
   const fixed = (['runtime', 'arch'] as const).find((key) => before.spec[key] !== after.spec[key])

@@ -29,13 +29,13 @@ import {
   systemsIn,
   withValuesOf,
 } from './local-changes.ts'
-import type { Terms } from './revision.ts'
+import type { RenderedRevision } from './revision.ts'
 import { attached, type VolumeFacts, withOwnVolumes } from '../../../vm/volume-disks.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
 /** One change to a fleet in the site's log. `dropped` lists the local changes that it overrides, for the journal. */
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }
-export type Target = Terms & { readonly revision: number }
+export type Target = RenderedRevision & { readonly revision: number }
 
 /** The longest shutdown timeout. systemd waits 90 s for a service that hangs, and a database may need longer. */
 const GRACE_MS = 300_000
@@ -46,7 +46,7 @@ const GRACE_MS = 300_000
 const FAILED_GRACE_MS = 30_000
 
 /** Returns the time that a guest gets to shut down. */
-export const graceOf = ({ deadlineMs }: Pick<Terms, 'deadlineMs'>): number =>
+export const graceOf = ({ deadlineMs }: Pick<RenderedRevision, 'deadlineMs'>): number =>
   Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, deadlineMs))
 
 /**
@@ -54,7 +54,7 @@ export const graceOf = ({ deadlineMs }: Pick<Terms, 'deadlineMs'>): number =>
  * settings belong to a fleet of hosts, which a site may still store after the mesh has deleted that fleet.
  */
 export function targetOf({ target }: Head): Target | undefined {
-  const terms = JSON.parse(target?.terms ?? '{}') as Terms | object
+  const terms = JSON.parse(target?.terms ?? '{}') as RenderedRevision | object
   return target && 'spec' in terms ? { ...terms, revision: target.revision } : undefined
 }
 
@@ -65,7 +65,7 @@ export const nameOf = (fleet: string, index: number): string =>
  * Returns the disks of the VM with this index. Volumes are numbered like the VMs, because only one VM can hold a
  * volume.
  */
-export const disksOf = ({ disks }: Terms['spec'], index: number): VmSpec['disks'] =>
+export const disksOf = ({ disks }: RenderedRevision['spec'], index: number): VmSpec['disks'] =>
   index === 0 ? disks : withOwnVolumes(disks, String(index + 1))
 
 export const changesOf = ({ member, vm }: Placed): LocalChange[] =>
@@ -338,7 +338,7 @@ export function reset(placed: Placed): Outcome<Entry> {
  * @param like Supplies the machine layout and the CPU model if the fleet's files name none.
  */
 function specFrom(
-  { images, spec }: Terms,
+  { images, spec }: RenderedRevision,
   index: number,
   like?: VmSpec,
   volume: VolumeFacts['volume'] = () => undefined,

@@ -1,5 +1,5 @@
 /**
- * Renders a fleet's template with one row of its table of sites, which gives the settings of that site (`Terms`).
+ * Renders a fleet's template with one row of its table of sites, which gives the settings of that site (`RenderedRevision`).
  * `apply` renders every row, and each site renders its own row.
  *
  * Invariant: a cell is one value. It is never searched for placeholders, and never parsed as YAML or by a shell.
@@ -19,7 +19,7 @@ import type { NewSpec, VmSpec } from '../../../vm/spec.ts'
 import { writeSpec } from '../../../vm/stored-spec.ts'
 import { filledUserData, filledYaml, scriptOfCommand } from './cloud-init.ts'
 import { hasPlaceholder, namesIn, PLACEHOLDER } from './placeholders.ts'
-import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
+import type { FleetImage, Revision, SiteRow, RenderedRevision } from './revision.ts'
 import { columnKey, type FleetKeys, fleetKeys, msOf, outcomeOf } from './template.ts'
 import { withKernel } from '../../../vm/kernel-disc.ts'
 import { DISKS_MAX } from '../../../../protocols/limits.ts'
@@ -36,7 +36,7 @@ export type Rendered = FleetKeys & { readonly spec: NewSpec; readonly timeZone: 
 export function termsOf(
   revision: Pick<Revision, 'fleet' | 'images' | 'project' | 'sites' | 'template'>,
   site: string,
-): Outcome<Terms> {
+): Outcome<RenderedRevision> {
   const { fleet, project, sites, template } = revision
   const row = Object.hasOwn(sites, site) ? sites[site] : undefined
   if (row === undefined) return failed({ code: 'NOT_FOUND', what: `site of fleet ${fleet}`, name: site })

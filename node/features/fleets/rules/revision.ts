@@ -1,5 +1,5 @@
 /**
- * Defines a revision of a fleet, which is the immutable template and table of sites from one `apply`. `Terms` is a
+ * Defines a revision of a fleet, which is the immutable template and table of sites from one `apply`. `RenderedRevision` is a
  * revision rendered for one site.
  */
 import type { ImageId } from '../../../../protocols/ids.ts'
@@ -53,7 +53,7 @@ export type Revision = {
   readonly madeMs?: number
 }
 
-export type Terms = {
+export type RenderedRevision = {
   /**
    * The hash of everything that defines the VM: spec, images, user data, and the versions of its secrets. Encrypting
    * the secrets again does not change the hash.

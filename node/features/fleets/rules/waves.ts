@@ -4,7 +4,7 @@ import { must, refuse } from '../../../../protocols/outcome.ts'
 import { compare } from '../../../base/collections.ts'
 import { amountOf } from '../../../state/fleet-judge.ts'
 import { anyTermsOf } from './host-terms.ts'
-import type { Revision, SiteRow, Terms } from './revision.ts'
+import type { Revision, SiteRow, RenderedRevision } from './revision.ts'
 import { columnKey, rolloutOf } from './template.ts'
 
 /**
@@ -136,5 +136,5 @@ function selectorOf(rule: string): (row: Pick<SiteRow, 'values'>) => boolean {
  * Serializes the settings that affect a site's VMs. The window and the checks are left out, because they only control
  * how an update is made.
  */
-const effectOf = ({ count, digest, locked }: Partial<Terms>): string =>
+const effectOf = ({ count, digest, locked }: Partial<RenderedRevision>): string =>
   JSON.stringify([digest, count, locked])

@@ -37,7 +37,7 @@ type Wanted = {
 }
 
 type Callbacks = Pick<DownloadRequest, 'onProgress' | 'done'>
-type Terms = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
+type DownloadOptions = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
 
 /** Fetches images from peers that hold their chunks. */
 export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cost>) => { cancel(): void }
@@ -114,7 +114,7 @@ export class Downloads {
   }
 
   /** Downloads one image, asking `sources` first. With `exclusive`, no other peer is asked. */
-  readonly download = (image: ImageId, terms: Terms, on: Callbacks): { cancel(): void } => {
+  readonly download = (image: ImageId, terms: DownloadOptions, on: Callbacks): { cancel(): void } => {
     if (terms.onWait === undefined) return this.#attempt(image, terms, on)
     let counted = { dedupBytes: 0, compressedBytes: 0, wireBytes: 0 }
     const attempt: Attempt<Result> = (done) => {
@@ -134,7 +134,7 @@ export class Downloads {
     return this.#budgets.persist(attempt, terms.onWait, on.done)
   }
 
-  #attempt(image: ImageId, { sources, ...terms }: Terms, on: Callbacks): { cancel(): void } {
+  #attempt(image: ImageId, { sources, ...terms }: DownloadOptions, on: Callbacks): { cancel(): void } {
     // Peers behind a used-up traffic budget make the download wait, so they are added only if they are likely to be
     // needed for the image.
     const needsOtherSites =

@@ -51,7 +51,7 @@ type Ports = {
   readonly manifests: ManifestStore
 }
 
-type Terms = { readonly dryRun: boolean; readonly force: boolean }
+type PruneOptions = { readonly dryRun: boolean; readonly force: boolean }
 type Decision = { readonly drops: boolean; readonly why: string }
 
 const BEING_DELETED: Decision = { drops: false, why: 'another command is deleting it' }
@@ -67,13 +67,16 @@ export class Pruning {
    * Prunes the store, and returns which items are deleted and which stay. The last item is the freed chunks. With
    * `dryRun` nothing is deleted.
    */
-  *prune(terms: Terms): Routine<PruneItem[]> {
+  *prune(terms: PruneOptions): Routine<PruneItem[]> {
     const { images, freed } = yield* this.#pruneImages(terms)
     const items = yield* this.#deleteUnreferenced(images, terms.dryRun)
     return items.map((item) => withFreed(item, freed))
   }
 
-  *#pruneImages({ dryRun, force }: Terms): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
+  *#pruneImages({
+    dryRun,
+    force,
+  }: PruneOptions): Routine<{ images: PruneItem[]; freed: Map<string, number> }> {
     const points = this.#ports.points()
     const spare = points.spareImages(force)
     const { facts, manifests, remoteCopies } = this.#ports

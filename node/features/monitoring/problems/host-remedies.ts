@@ -1,7 +1,7 @@
 /** Chooses the commands that repair a host, or put it back in service for a VM that needs it. */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { isOut, type Known, placeOf, type Remedy } from './row.ts'
-import type { Place } from '../../../toolkit/lookup.ts'
+import type { PeerName } from '../../../toolkit/lookup.ts'
 
 /** Returns the remedy for a host at the VM's site that is out of service, or `undefined` if all hosts are in service. */
 export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
@@ -38,12 +38,12 @@ export function lastResort({ peers }: Known, giveUp: Remedy): Remedy {
   }
 }
 
-export const undoDrain = (host: Place): Remedy => ({
+export const undoDrain = (host: PeerName): Remedy => ({
   next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
   does: `use ${host.name} again, once its maintenance is over`,
 })
 
-export const makeRoom = (on: Place): Remedy => ({
+export const makeRoom = (on: PeerName): Remedy => ({
   on,
   next: ['godwit', 'image', 'prune'],
   does: 'delete images that nothing needs, for which 16 MiB have to be free',

@@ -1,7 +1,7 @@
 /** Defines the problems of the peer that is asked: its membership in the mesh, its logs and its signers. */
 import { listed } from '../../../base/text.ts'
 import type { GroupView, PeerView } from '../../../rpc/views.ts'
-import type { Place } from '../../../toolkit/lookup.ts'
+import type { PeerName } from '../../../toolkit/lookup.ts'
 import { PRUNE } from './host-remedies.ts'
 import { type Known, namesOf, placeOf, row, sentence, thisPeer } from './row.ts'
 
@@ -25,7 +25,7 @@ export const PEER_ROWS = {
     next: ([{ generation }]) => ['godwit', 'raft', 'confirm', generation],
     does: () => 'follow it, only if you have made this recovery',
   }),
-  'signers-differ': row<Place>({
+  'signers-differ': row<PeerName>({
     level: 'act',
     of: ({ signers = [] }) =>
       signers.flatMap(({ missingOn, site }) => missingOn.map((name) => ({ site, name }))),

@@ -15,7 +15,7 @@ import type { Protection } from '../../../vm/spec-protection.ts'
 import { PAUSED_BY_LEASE } from '../../../reconcile/local-vm.ts'
 import type { UnmadeDisk } from '../../../rpc/operations/vms.ts'
 import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
-import type { Place } from '../../../toolkit/lookup.ts'
+import type { PeerName } from '../../../toolkit/lookup.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import type { Lost } from '../../volumes/views.ts'
 
@@ -83,7 +83,7 @@ export type Detail = {
   /** For a failed VM, the reason why placement excludes each host of its site. */
   readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
 }
-export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: Place }
+export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: PeerName }
 export type Recommended = Recommendation & { readonly name: string }
 /**
  * The site that should get the VMs of an abandoned site. `refusal` says why the dry run has found a host for none of
@@ -103,16 +103,16 @@ export type Row<C> = {
   readonly since?: (one: C, known: Known) => number | undefined
   readonly due?: (one: C) => number | undefined
   /** Returns the host on which to type the command, or `undefined` if any host will do. */
-  readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
+  readonly on?: (cases: Cases<C>, known: Known) => PeerName | undefined
   readonly next: (cases: Cases<C>, known: Known) => readonly string[]
   readonly does: (cases: Cases<C>, known: Known) => string
 }
 
 export const namesOf = (all: readonly { readonly name: string }[]): string =>
   listed(all.map(({ name }) => name))
-export const placeOf = ({ site, name }: Place): string => `${site}/${name}`
+export const placeOf = ({ site, name }: PeerName): string => `${site}/${name}`
 
-export const placesOf = (all: readonly Place[]): string => listed(all.map(placeOf))
+export const placesOf = (all: readonly PeerName[]): string => listed(all.map(placeOf))
 export const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
 export const othersOf = ({ sites }: Known): SiteView[] =>
   sites.filter(({ peers, self }) => !self && peers > 0)
@@ -146,7 +146,7 @@ export const vmsThat =
 export const reasonsOf = (vms: readonly VmView[]): string =>
   `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
 
-export const hostOf = ([{ host, site }]: Cases<VmView>): Place => ({ site, name: host })
+export const hostOf = ([{ host, site }]: Cases<VmView>): PeerName => ({ site, name: host })
 
 /**
  * The most VMs in one advised command, because a longer command is hard to read. Further VMs are named once the first
@@ -167,7 +167,10 @@ export const APART_MAX = 5
 export const timeOf = (iso: string | null | undefined): number | undefined =>
   iso === null || iso === undefined ? undefined : Date.parse(iso)
 export const copySince = ({ copy }: VmView): number | undefined => timeOf(copy?.since)
-export const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site, name: status.peer })
+export const thisPeer = (_: unknown, { status }: Known): PeerName => ({
+  site: status.site,
+  name: status.peer,
+})
 export const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
 

@@ -129,7 +129,7 @@ export type MemoryCost = {
 }
 const NO_MEMORY: MemoryCost = { usedBytes: 0, wireBytes: 0, unsureBytes: 0 }
 
-type Terms = {
+type MoveMeasurements = {
   /** The bytes to send for the disks. The next three fields also describe only the disks. */
   readonly wireBytes: number
   readonly unsureBytes?: number | undefined
@@ -151,7 +151,7 @@ type Move = Record<'wireBytes' | 'ms' | 'downtimeMs', number>
 
 type Figures = Pick<MoveForecast, 'wireBytes' | 'bytesPerSecond' | 'seconds' | 'downtimeSeconds' | 'ranges'>
 
-export function figuresOf(terms: Terms): Figures {
+export function figuresOf(terms: MoveMeasurements): Figures {
   const { bytesPerSecond, memory = NO_MEMORY, wireBytes } = terms
   const [bytes, time, downtime] = [
     spreadOf(terms, 'wireBytes'),
@@ -177,7 +177,7 @@ export function figuresOf(terms: Terms): Figures {
 const seconds = (ms: number): number => (ms < 1_000 ? Math.round(ms / 10) / 100 : Math.round(ms / 100) / 10)
 
 /** Returns the range of one figure of a move, in whole numbers. Errors that lower it are combined as factors, so it stays above zero. */
-function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: number } {
+function spreadOf(terms: MoveMeasurements, figure: keyof Move): Range & { readonly likely: number } {
   const likely = moveOf(terms, (unknown) => UNKNOWNS[unknown].likely)[figure]
   if (likely === 0) return { low: 0, likely, high: 0 }
   const eachAt = (end: 'low' | 'high'): number[] =>
@@ -189,11 +189,14 @@ function spreadOf(terms: Terms, figure: keyof Move): Range & { readonly likely: 
   return { low: Math.round(low), likely: Math.round(likely), high: Math.round(high) }
 }
 
-function moveOf(terms: Terms, guess: Guess): Move {
+function moveOf(terms: MoveMeasurements, guess: Guess): Move {
   const { comparedBytes = 0, overlayBytes = 0, slowness = 1, takeTrips = TAKE_TRIPS } = terms
   const { guest, memory = NO_MEMORY, memoryBytes = Infinity } = terms
   const changes = guest === 'off' ? 0 : guess('changes')
-  const sent = ({ wireBytes, unsureBytes = 0 }: Pick<Terms, 'wireBytes' | 'unsureBytes'>): number =>
+  const sent = ({
+    wireBytes,
+    unsureBytes = 0,
+  }: Pick<MoveMeasurements, 'wireBytes' | 'unsureBytes'>): number =>
     (wireBytes - (1 - guess('unsure')) * unsureBytes) * guess('bytes') * (1 + changes)
   const sendMs = (bytes: number): number => (guess('link') * bytes * 1_000) / terms.bytesPerSecond
   const workMs = (ms: number): number => guess('work') * slowness * ms

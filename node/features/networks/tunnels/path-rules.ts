@@ -11,7 +11,7 @@
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { backoffMs } from '../../../../protocols/tasks.ts'
-import { PATHS, type Terms, type TunnelPath } from '../../../../protocols/tunnel/messages.ts'
+import { PATHS, type TunnelParameters, type TunnelPath } from '../../../../protocols/tunnel/messages.ts'
 import type { GuestBytes, TunnelPlan } from '../../../drivers/network/tunnel-devices.ts'
 
 export const PROBE_MS = 500
@@ -170,7 +170,7 @@ export function counted(tunnel: Tunnel, guests: GuestBytes, nowMs: number): void
  * the likeliest first. WireGuard tries one endpoint at a time. Hole punching through two NATs works only if both hosts
  * use the address that the relay has seen, so both do that in odd rounds.
  */
-export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): void {
+export function agree(tunnel: Tunnel, terms: TunnelParameters, hosts: readonly string[]): void {
   const kept = terms.key === tunnel.key ? terms.path : undefined
   for (const path of PATHS) if (isBetter(path, kept)) tunnel.sessions[path]++
   if (isBetter(tunnel.path, kept))

@@ -13,7 +13,7 @@ import {
   type Offer,
   PACKETS,
   PROTOCOL,
-  type Terms,
+  type TunnelParameters,
   type TunnelAsk,
   tunnelAsk,
   tunnelFrame,
@@ -56,7 +56,7 @@ export type RoundHost = {
   step(tunnel: OpenTunnel): void
 }
 
-type Relayed = Pick<Terms, 'relay' | 'seen'>
+type Relayed = Pick<TunnelParameters, 'relay' | 'seen'>
 
 export function* offer(host: RoundHost, tunnel: OpenTunnel): Routine {
   const { peer } = tunnel
@@ -90,7 +90,7 @@ function* negotiate(host: RoundHost, tunnel: OpenTunnel, round: Round): Routine 
   if ((yield* setUp(host, tunnel, terms)) === undefined) refuse(busy(peer))
 }
 
-export function* answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer): Routine<Terms> {
+export function* answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer): Routine<TunnelParameters> {
   const { peer } = tunnel
   const { self } = host.transport
   const { key, port, seen, carries } = offered
@@ -120,7 +120,7 @@ export function ask<T>(host: RoundHost, peer: PeerId, question: TunnelAsk, kind:
   )
 }
 
-function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms): Routine<OwnEnd | undefined> {
+function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: TunnelParameters): Routine<OwnEnd | undefined> {
   const { peer } = tunnel
   agree(tunnel, terms, hostsOf(host.peers()[peer]?.addresses ?? [], host.transport.hostOf?.(peer)))
   return yield* host.apply()

@@ -71,7 +71,7 @@ type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
   readonly lineage?: Point['lineage']
 }
 
-type Terms = Omit<Holding, 'point' | 'storedMs'>
+type HoldingOptions = Omit<Holding, 'point' | 'storedMs'>
 /** The UEFI variables of a guest, if it has any. */
 type Variables = Uint8Array | undefined
 
@@ -233,7 +233,7 @@ export class Capturer {
     return waitFor((done) => this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, done))
   }
 
-  *#attach(draft: Draft, uefi: Variables, terms: Terms): Routine<Point> {
+  *#attach(draft: Draft, uefi: Variables, terms: HoldingOptions): Routine<Point> {
     const stored = yield* waitFor<string | undefined>((done) => this.#ports.userData.get(draft.vm, done))
     const text =
       stored !== undefined && draft.cause === 'schedule'
@@ -245,7 +245,7 @@ export class Capturer {
     return yield* this.#hold({ ...draft, ...attached }, terms)
   }
 
-  *#hold(draft: Draft, terms: Terms): Routine<Point> {
+  *#hold(draft: Draft, terms: HoldingOptions): Routine<Point> {
     const { lineage, number } = this.#holdings.nextPlace(draft.vm, draft.epoch)
     const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
     const point = {

@@ -44,9 +44,12 @@ export const eventually = async (what: string, holds: () => boolean | Promise<bo
   assert(await poll(WAIT_MS, holds), `waited for ${what}`)
 
 /** `disksAt`: the folder of its disks. `machine`: its layout. */
-type Terms = { readonly busy?: Busy; readonly disksAt?: string; readonly machine?: number }
+type LinkedGuestOptions = { readonly busy?: Busy; readonly disksAt?: string; readonly machine?: number }
 
-export async function linkedGuest(t: ExecutionContext, { busy, disksAt, machine = 3 }: Terms = {}) {
+export async function linkedGuest(
+  t: ExecutionContext,
+  { busy, disksAt, machine = 3 }: LinkedGuestOptions = {},
+) {
   t.timeout(300_000)
   const [folder, vm] = [await folderOf(t), vmOf(++guestCount)]
   const diskFolder = disksAt ?? join(folder, 'disks')

@@ -99,7 +99,7 @@ export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<Qe
   }
 }
 
-type Terms = {
+type PairOptions = {
   readonly folder: string
   readonly vm: string
   readonly spec: Spec
@@ -109,7 +109,7 @@ type Terms = {
 
 async function openHost(
   t: ExecutionContext,
-  { folder, vm, spec, migrationStreams, addresses }: Terms,
+  { folder, vm, spec, migrationStreams, addresses }: PairOptions,
 ): Promise<QemuHost> {
   mkdirSync(folder)
   const disks = (spec.disks ?? [{}]).map((_, index): DiskFile => {

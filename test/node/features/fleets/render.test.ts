@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { jsonSchemaOf } from '../../../../node/cli/files/schema.ts'
 import { parseYaml } from '../../../../node/base/config/yaml.ts'
 import { termsOf } from '../../../../node/features/fleets/rules/render.ts'
-import type { Terms } from '../../../../node/features/fleets/rules/revision.ts'
+import type { RenderedRevision } from '../../../../node/features/fleets/rules/revision.ts'
 import { readSiteTable } from '../../../../node/features/fleets/rules/site-table.ts'
 import { splitSealed } from '../../../../node/vm/sealed-user-data.ts'
 import { fillSecrets } from '../../../../node/vm/secret-filling.ts'
@@ -14,7 +14,7 @@ function terms(
   { vm, ...keys }: { vm?: object; [key: string]: unknown },
   values: Record<string, string>,
   sealed?: string,
-): Terms {
+): RenderedRevision {
   const template = { secrets: { x: { env: 'X' } }, ...keys, vm: { disks: [{ size: 1 }], ...vm } }
   return must(
     termsOf(

@@ -54,7 +54,7 @@ const STALL_MS = 300_000
 /** A disk to capture. `image` is the image under its overlays, and `overlays` is their number, 1 by default. */
 type DiskToCapture = Overlay & { readonly image: ImageId; readonly overlays?: number }
 
-type Place = {
+type CaptureWorkspace = {
   readonly vm: VmId
   /** The folder for temporary files. After a crash they are recognised by PARTIAL in their names. */
   readonly folder: string
@@ -77,7 +77,7 @@ type Place = {
 export async function captureDisks(
   guest: RunningGuest | undefined,
   disks: readonly DiskToCapture[],
-  place: Place,
+  place: CaptureWorkspace,
 ): Promise<CapturedDisk[]> {
   const { turn } = place
   try {
@@ -95,7 +95,7 @@ export async function captureDisks(
   }
 }
 
-type PointPlace = Place & { readonly turn: Turn }
+type PointPlace = CaptureWorkspace & { readonly turn: Turn }
 
 /**
  * Captures a running guest's disks for a recovery point. The guest is frozen or paused only while the point in time is
@@ -145,7 +145,7 @@ async function captureWithMemory(
 async function captureRunning(
   guest: RunningGuest,
   disks: readonly DiskToCapture[],
-  place: Place,
+  place: CaptureWorkspace,
   around?: (fix: () => Promise<void>) => Promise<void>,
 ): Promise<CapturedDisk[]> {
   const { vm, folder } = place
@@ -173,7 +173,10 @@ async function captureRunning(
   }
 }
 
-async function captureStopped(disks: readonly DiskToCapture[], place: Place): Promise<CapturedDisk[]> {
+async function captureStopped(
+  disks: readonly DiskToCapture[],
+  place: CaptureWorkspace,
+): Promise<CapturedDisk[]> {
   const { vm, folder, turn } = place
   if (turn?.moment.memory) throw wrongState(vm, 'stopped', 'saved with its memory')
   if (turn) for (const stage of STAGES) await meet(turn, stage)
@@ -203,7 +206,7 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
  * Stores one disk as a delta or an image. Work that has timed out cannot be cancelled, but does no harm: the caller
  * closes the disk, so the next read fails.
  */
-function ingestDisk(disk: DiskToCapture, frozen: FrozenDisk, place: Place): Promise<CapturedDisk> {
+function ingestDisk(disk: DiskToCapture, frozen: FrozenDisk, place: CaptureWorkspace): Promise<CapturedDisk> {
   const { onProgress: report, reserve, stallMs = STALL_MS, stores, turn } = place
   const checkRoom = async (): Promise<void> => reserve && keepReserve(reserve.path, reserve.share)
   return within(`storing the next part of ${disk.path}`, stallMs, async (progressed) => {
@@ -247,7 +250,7 @@ async function storeAsDelta(
   { image, overlays = 1 }: DiskToCapture,
   { content, sincePoint }: FrozenDisk,
   { base, changed }: Changes,
-  { deltas, stores }: Place,
+  { deltas, stores }: CaptureWorkspace,
   options: Options,
 ): Promise<Stored | undefined> {
   if (sincePoint === undefined || deltas === undefined) return undefined
@@ -274,7 +277,7 @@ async function storeAsDelta(
 async function storeAsImage(
   { content }: FrozenDisk,
   changes: Changes,
-  { reserve, stores, turn }: Place,
+  { reserve, stores, turn }: CaptureWorkspace,
   { checkRoom, ...options }: Options,
 ): Promise<Stored> {
   // The size comes from QEMU, because the peer may have crashed after growing the disk and before recording the new

@@ -113,7 +113,7 @@ type Disk = {
   readonly top: DiskNode
 }
 
-type Terms = {
+type FreezeOptions = {
   readonly count: number
   /** The folder for the temporary files. `close` deletes it. */
   readonly folder: string
@@ -128,7 +128,7 @@ type Terms = {
 
 export async function freezeDisks(
   { qmp, socket, use, lend }: RunningGuest,
-  { count, folder, isBesideMove = false, series, areSealing = [], around = (fix) => fix() }: Terms,
+  { count, folder, isBesideMove = false, series, areSealing = [], around = (fix) => fix() }: FreezeOptions,
 ): Promise<FrozenDisks> {
   const end = use('a capture of its disks')
   const disks = await releaseDisks(qmp)
