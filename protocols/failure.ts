@@ -49,7 +49,8 @@ const FIRST_CODES: ReadonlySet<Code> = new Set<Code>([
 function plain(failure: Failure): Failure {
   if (FIRST_CODES.has(failure.code)) return spelled(failure)
   // Other codes become USAGE, whose text the first release prints unchanged.
-  const [why, next] = [describeFailure(failure), nextStep(failure)]
+  const why = describeFailure(failure)
+  const next = nextStep(failure)
   return { code: 'USAGE', why: why.slice(0, SENTENCE_LENGTH_MAX), ...(next !== undefined && { next }) }
 }
 

@@ -12,11 +12,13 @@ export const printAddress = (number: number): string =>
 /** Returns the address range of a subnet, of a host's address with its prefix, or of a single address. */
 export function rangeOf(subnet: string): { first: number; size: number; prefix: number } {
   const [address = '', prefix = '32'] = subnet.split('/')
-  const [number, size] = [numberOf(address), 2 ** (32 - Number(prefix))]
+  const number = numberOf(address)
+  const size = 2 ** (32 - Number(prefix))
   return { first: number - (number % size), size, prefix: Number(prefix) }
 }
 
 export function overlaps(one: string, other: string): boolean {
-  const [a, b] = [rangeOf(one), rangeOf(other)]
+  const a = rangeOf(one)
+  const b = rangeOf(other)
   return a.first < b.first + b.size && b.first < a.first + a.size
 }

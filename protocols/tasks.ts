@@ -182,7 +182,9 @@ export function all<I, R = void>(
 ): void {
   const list = [...items]
   const results: R[] = []
-  let [started, ended, isStarting] = [0, 0, false]
+  let started = 0
+  let ended = 0
+  let isStarting = false
   const start = (): void => {
     isStarting = true
     while (started < list.length && started - ended < atOnce) {

@@ -215,7 +215,8 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   scrub({ bytesMax }: Scrub, done: Done<Scrubbed>): void {
     this.answer(CHUNK_MS, done, () => {
       const damaged: ChunkId[] = []
-      let [chunks, bytes] = [0, 0]
+      let chunks = 0
+      let bytes = 0
       for (const id of [...this.#held.keys()].filter((each) => each > this.#scrubbed).sort()) {
         if (bytes >= bytesMax) return { chunks, bytes, damaged, wrapped: false }
         const frame = this.#held.get(id) ?? DAMAGED

@@ -236,7 +236,8 @@ async function twice<Job extends Range, Seed extends Report, Total>(
   print: (report: Seed) => void,
 ): Promise<number> {
   for (let seed = job.firstSeed; seed < job.firstSeed + job.seeds; seed++) {
-    const [first, second] = [await runHere(kind, job, seed), await runHere(kind, job, seed)]
+    const first = await runHere(kind, job, seed)
+    const second = await runHere(kind, job, seed)
     print(first)
     if (first.hash !== second.hash) {
       process.stderr.write(`seed ${seed} is not deterministic: ${first.hash}, then ${second.hash}\n`)

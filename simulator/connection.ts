@@ -96,7 +96,8 @@ export class Connection {
    */
   ping(): boolean {
     const { world, links } = this.#wire
-    const [a, b] = [this.dialler.port, this.listener.port]
+    const a = this.dialler.port
+    const b = this.listener.port
     if (!this.#lost && !links.blocked(a, b) && !links.blocked(b, a)) return true
     this.#giveUp ??= world.after(PINGS_LOST_MS, () => this.close())
     return false

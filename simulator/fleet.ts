@@ -68,7 +68,8 @@ export class SimFleet {
       dataChunks: release.chunks,
     }
     const images = { data: this.data, system: simGuestImage({ ...SIZE, ...size, seed, isBroken }) }
-    const [name, project] = [FLEET, this.#project]
+    const name = FLEET
+    const project = this.#project
     const vm = { memoryMiB, disks: [{ image: 'data' }, { image: 'system', replace: true }] }
     const draft = {
       fleet: name,

@@ -62,7 +62,8 @@ export function simGuestAccess(
 }
 
 function echo(soon: (run: () => void) => void): ConsoleWire {
-  let [onData, onClose] = [(_bytes: Uint8Array): void => {}, (): void => {}]
+  let onData = (_bytes: Uint8Array): void => {}
+  let onClose = (): void => {}
   return {
     recent: Buffer.from('login: '),
     isReadOnly: false,

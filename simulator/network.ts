@@ -170,7 +170,8 @@ export class SimNetwork {
   }
 
   #hostsReach(a: PeerId, b: PeerId): boolean {
-    const [from, to] = [this.#peers.get(a), this.#peers.get(b)]
+    const from = this.#peers.get(a)
+    const to = this.#peers.get(b)
     return from !== undefined && to !== undefined && !this.#dark.has(b) && this.reaches(from.port, to.port)
   }
 

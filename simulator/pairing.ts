@@ -118,7 +118,8 @@ export class SimPairing {
       onChange: (handler) => void (this.#changed = (vm) => life.run(() => handler(vm))),
       track: (vm, copy, done) =>
         later(done, () => {
-          const [tie, disks] = [this.#tieOf(vm), this.#host.disks.shelf.vms.get(vm)]
+          const tie = this.#tieOf(vm)
+          const disks = this.#host.disks.shelf.vms.get(vm)
           if (tie?.state !== 'alone' || disks === undefined) return failed(illegal(vm, 'tracked'))
           return ok(void this.#tracks.set(vm, { copy, disks: [...disks] }))
         }),
@@ -143,7 +144,8 @@ export class SimPairing {
   #linkOf(vm: VmId): Link | undefined {
     const tie = this.#host.hypervisor.knows(vm) ? this.#tieOf(vm) : undefined
     if (tie === undefined) return undefined
-    const [tracked, disks = []] = [this.#tracks.get(vm), this.#host.disks.shelf.vms.get(vm)]
+    const tracked = this.#tracks.get(vm)
+    const disks = this.#host.disks.shelf.vms.get(vm) ?? []
     const isSame =
       tracked?.disks.length === disks.length && disks.every((disk, at) => tracked.disks[at] === disk)
     const tracks = isSame ? tracked.copy : undefined

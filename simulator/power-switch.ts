@@ -87,7 +87,8 @@ export class SimPower {
   }
 
   #sleep(life: Life): string | undefined {
-    const [host, world] = [this.#host, this.#world]
+    const host = this.#host
+    const world = this.#world
     if (this.command === 'suspend') {
       const resume = host.suspend()
       this.#switchOn = () =>

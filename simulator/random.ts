@@ -24,7 +24,10 @@ export type Random = {
 export function random(seed: number, purpose: string): Random {
   let a = mix(seed >>> 0)
   for (let i = 0; i < purpose.length; i++) a = mix(a ^ purpose.charCodeAt(i))
-  let [s0, s1, s2, s3] = [mix(a), mix(a ^ 0x9e3779b9), mix(a ^ 0x85ebca6b), mix(a ^ 0xc2b2ae35) | 1]
+  let s0 = mix(a)
+  let s1 = mix(a ^ 0x9e3779b9)
+  let s2 = mix(a ^ 0x85ebca6b)
+  let s3 = mix(a ^ 0xc2b2ae35) | 1
   const rotate = (x: number, k: number): number => (x << k) | (x >>> (32 - k))
 
   const next = (): number => {

@@ -90,7 +90,8 @@ export class SimTunnelDevices {
 
   /** Sends a guest's packet to another host, and returns whether it arrives at once. */
   send(to: PeerId, bytes = 100): boolean {
-    const [other, plan] = [this.#network.tunnels.get(to), this.#planOf(to)]
+    const other = this.#network.tunnels.get(to)
+    const plan = this.#planOf(to)
     if (other === undefined || plan?.path === undefined || !plan.carries) {
       this.#tell(0, (watcher) => watcher.wanted(to))
       return false
@@ -122,8 +123,10 @@ export class SimTunnelDevices {
   }
 
   #passes(other: SimTunnelDevices, path: TunnelPath, bytes: number): boolean {
-    const [own, theirs] = [this.#planOf(other.#id), other.#planOf(this.#id)]
-    const [here, there] = [this.#run?.peer, other.#run?.peer]
+    const own = this.#planOf(other.#id)
+    const theirs = other.#planOf(this.#id)
+    const here = this.#run?.peer
+    const there = other.#run?.peer
     if (!own || !theirs || !here || !there || own.key !== other.key || theirs.key !== this.key) return false
     if (path === 'relayed') {
       const relay = own.relay === theirs.relay ? this.#network.tunnels.get(own.relay ?? '') : undefined

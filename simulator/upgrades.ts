@@ -163,7 +163,8 @@ export class SimUpgrades {
     if (action === 'start-updater') this.#startUpdater()
     if (action === 'stop-updater') this.#stopUpdater()
     if (action === 'start-updater' || action === 'stop-updater') return done()
-    const [host, boots] = [this.#host, this.#boots]
+    const host = this.#host
+    const boots = this.#boots
     let hasStopped = false
     const stopped = (): void => {
       if (hasStopped || boots !== this.#boots) return
@@ -185,7 +186,9 @@ export class SimUpgrades {
     if (this.#updater !== undefined || trial === undefined) return
     if (this.isFrozen && trial.phase === 'waiting')
       return void (this.record = { ...this.record, trial: undefined })
-    const [world, { name }, own] = [this.#world, this.#host.terms, { isAlive: true }]
+    const world = this.#world
+    const { name } = this.#host.terms
+    const own = { isAlive: true }
     const plain = world.clock()
     const clock: Clock = { ...plain, after: (ms, run) => plain.after(ms, () => own.isAlive && run()) }
     this.#updater = own

@@ -103,7 +103,8 @@ export function salvageOf(store: Recoverable, group: string): Salvage | undefine
   const { entries, isBroken } = entriesAfter(store, group, copy.index)
   if (entries.some(({ kind }) => kind === 'configuration')) return undefined
   const end = entries.at(-1) ?? copy
-  const [tail, state] = [ifSound(() => recoverTail(store, group)), ifSound(() => recoverState(store, group))]
+  const tail = ifSound(() => recoverTail(store, group))
+  const state = ifSound(() => recoverState(store, group))
   const reaches = (index: number): boolean => index <= end.index
   return {
     owner: { member, generation },

@@ -272,11 +272,32 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
       const found = pattern.exec(code)?.[0]
       return found === undefined ? [] : `a core may not use ${what}: ${found}`
     }),
+  'a declaration does not take apart an array that it has just written': ({ code }) =>
+    [...code.matchAll(/\b(?:const|let) \[/g)]
+      .map(({ index }) => code.slice(index))
+      .filter((rest) => /^\w+ \[\](: \w*\[\])? = \[\]( as .*)?$/.test(outlineOf(rest)))
+      .map((rest) => `write one declaration for each name: ${rest.split('\n', 1).join()}`),
+  'a type is named after what it holds': ({ code }) =>
+    [...code.matchAll(/\b(?:type|class) (Place|Terms)\b/g)].map(([, name]) => `${name} could name anything`),
   'no file has a default export': ({ code }) =>
     /^export default\b/m.test(code) ? ['has a default export'] : [],
   'no file is an index.ts': ({ file }) => (/(^|\/)index\.ts$/.test(file) ? ['is an index.ts'] : []),
   'files are named in kebab-case': ({ file }) =>
     /^(.*\/)?[a-z0-9]+(-[a-z0-9]+)*(\.test|\.d)?\.ts$/.test(file) ? [] : ['is not named in kebab-case'],
+}
+
+/** Returns the first statement of the code with empty brackets. Of their content only a spread after the `=` remains. */
+function outlineOf(code: string): string {
+  let outline = ''
+  let depth = 0
+  for (let at = 0; at < code.length; at++) {
+    const char = code.charAt(at)
+    if (depth === 0 && /^(;|\n(?! *\.))/.test(code.slice(at, at + 40))) break
+    if (')]}'.includes(char)) depth--
+    if (depth === 0 || (depth === 1 && code.startsWith('...', at) && outline.includes('='))) outline += char
+    if ('([{'.includes(char)) depth++
+  }
+  return outline
 }
 
 const faultsOf = (file: string, text: string): string[] =>
@@ -315,10 +336,13 @@ test('the rules find what they forbid', (t) => {
     ['simulator/a.ts', 'async function run() {}', /a promise/],
     ['node/a.ts', 'const home = process.env', /the process/],
     ['node/a.ts', 'export default 1', /default export/],
+    ['node/a.ts', 'const [a, { b }] = [\n  x[0],\n  f(...y),\n]', /one declaration for each/],
+    ['node/a.ts', 'type Terms = {}', /could name anything/],
     ['node/index.ts', '', /index\.ts/],
     ['node/someThing.ts', '', /kebab-case/],
   ]
   for (const [file, text, fault] of cases) t.regex(faultsOf(file, text).join('\n'), fault, text)
+  t.deepEqual(faultsOf('node/a.ts', 'const [a] = [...set]\nconst [b, c] = [x, y]\n  .map(f)'), [])
   const clean = "// Date.now()\nconst said = 'await Math.random()' /* process. */\nnew Date(5).toISOString()"
   t.deepEqual(faultsOf('node/a.ts', clean), [])
 })

@@ -158,7 +158,10 @@ export class DiskDecoder {
     const different = blocks.filter((_, at) => unpacked[at] === FORM.DIFFERENCE)
     const before = earlier(different, disk, this.#versions, this.#read)
     const parts: { disk: number; position: number; contents: Uint8Array[] }[] = []
-    let [next, beforeAt, sum, end] = [blocks.length, 0, 0, -1]
+    let next = blocks.length
+    let beforeAt = 0
+    let sum = 0
+    let end = -1
     for (const [at, block] of blocks.entries()) {
       const form = unpacked[at]
       if (form === FORM.UNCHANGED) continue

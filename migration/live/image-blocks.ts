@@ -106,7 +106,8 @@ export class ImageBlocks {
   /** Splits a range at chunk boundaries, and says for each part whether the image is known to have zeros there. */
   *parts({ disk: image, position, length }: DiskRange): Generator<DiskRange & { readonly isZeros: boolean }> {
     const chunkBytes = this.#images[image]?.chunkBytes ?? CHUNK_BYTES
-    const [first, end] = [Math.floor(position / chunkBytes), Math.ceil((position + length) / chunkBytes)]
+    const first = Math.floor(position / chunkBytes)
+    const end = Math.ceil((position + length) / chunkBytes)
     const places = Array.from({ length: end - first }, (_, at) => ({ image, index: first + at }))
     const chunks = this.#readChunks(places)
     for (const [at, { index }] of places.entries()) {

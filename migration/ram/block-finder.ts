@@ -59,7 +59,9 @@ export class BlockIndex {
   }
 
   #grow(): void {
-    const [prints, blocks, images] = [this.#prints, this.#blocks, this.#images]
+    const prints = this.#prints
+    const blocks = this.#blocks
+    const images = this.#images
     this.#prints = new Uint32Array(prints.length * 2)
     this.#blocks = new Uint32Array(prints.length * 2)
     this.#images = new Uint8Array(prints.length * 2)

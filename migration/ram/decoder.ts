@@ -60,7 +60,8 @@ export class MemoryDecoder {
       kind < SOURCE.IMAGE ? [] : [{ image: kind - SOURCE.IMAGE, block: place }],
     )
     const blocks = references.length === 0 ? new Uint8Array(0) : this.#read(references)
-    let [sentAt, blocksAt] = [0, 0]
+    let sentAt = 0
+    let blocksAt = 0
     for (const [at, { kind, place }] of sources.entries()) {
       const page = new Int32Array(pages, at * BLOCK_BYTES, BLOCK_BYTES / 4)
       if (kind === SOURCE.SAME) {

@@ -109,7 +109,9 @@ export function decodeFrame(encoded: Uint8Array): Frame {
     at = end
     return part
   }
-  const [layout, sources, bytes] = [next(), next(), next()]
+  const layout = next()
+  const sources = next()
+  const bytes = next()
   return {
     isLast: content[0] === 1,
     checksum: head.readUInt32BE(0),
@@ -161,7 +163,8 @@ export function decodeSources(encoded: Uint8Array, pagesMax: number): Source[] {
   const sources: Source[] = []
   const expected = new Map<number, number>()
   while (!numbers.isAtEnd) {
-    const [kind, count] = [numbers.next(), numbers.next()]
+    const kind = numbers.next()
+    const count = numbers.next()
     if (sources.length + count > pagesMax) return invalidFrame()
     const place = kind === SOURCE.PLAIN ? 0 : (expected.get(kind) ?? 0) + numbers.nextSigned()
     if (place < 0) return invalidFrame()

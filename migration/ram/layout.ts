@@ -112,7 +112,10 @@ export function weave(
 ): Buffer {
   const steps = new NumberReader(layout)
   const stream = Buffer.allocUnsafe(streamBytesMax)
-  let [at, bytesAt, pagesAt, nextPage] = [0, 0, 0, 0]
+  let at = 0
+  let bytesAt = 0
+  let pagesAt = 0
+  let nextPage = 0
   let name: Uint8Array | undefined
   const copy = (from: Uint8Array, start: number, length: number): number => {
     if (start + length > from.length || at + length > stream.length) return invalidFrame()

@@ -313,7 +313,8 @@ export class Download {
    * collection cannot have deleted the chunks that they share.
    */
   #completeLike(manifest: Manifest): Manifest | undefined {
-    const [like, nowMs] = [this.#like, this.#ports.clock.nowMs()]
+    const like = this.#like
+    const nowMs = this.#ports.clock.nowMs()
     const isUsable = like !== undefined && isSameSize(like, manifest) && this.#ports.manifests.has(like.image)
     const checkedMs = isUsable ? this.#callbacks.complete.checkedMs(like.image, nowMs) : undefined
     this.#checkedMs = checkedMs ?? nowMs

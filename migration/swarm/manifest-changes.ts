@@ -158,7 +158,8 @@ export function* changeFrames(manifest: Manifest, request: ChangeRequest): Gener
   for (const [at, part] of request.parts.entries()) {
     if (slices.length + PART_SLICES > MANIFEST_SLICES_MAX) yield frame(false)
     const page = manifest.hashes.part(group * GROUP_PARTS + part)
-    const [own, theirs] = [sliceSums(page), request.sums.subarray(at * PART_SLICES * SUM_BYTES)]
+    const own = sliceSums(page)
+    const theirs = request.sums.subarray(at * PART_SLICES * SUM_BYTES)
     for (let slice = 0; slice * SLICE_BYTES < page.length; slice++) {
       if (isSameAt(own, theirs, slice, SUM_BYTES)) continue
       slices.push(part * PART_SLICES + slice)

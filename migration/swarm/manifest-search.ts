@@ -263,7 +263,8 @@ export class ManifestSearch {
   #receiveTree(channel: SourceChannel, tree: Tree & Pick<Hello, 'changes'>, nowMs: number): void {
     if (sizeFault(tree) !== undefined || !isTree(tree))
       return this.#callbacks.bad(channel, 'a tree of another image')
-    const [like, fetch] = [this.#like, this.#fetchOf(channel, nowMs)]
+    const like = this.#like
+    const fetch = this.#fetchOf(channel, nowMs)
     const byGroups = (): void => {
       if (this.#tree === undefined) this.#openDraft(tree, Math.max(nowMs, this.#lastDataMs))
       else this.#requestGroups(channel, Math.max(nowMs, this.#lastDataMs))

@@ -15,7 +15,8 @@ const OFF_MS = 60_000
 /** Returns how far `wallMs` is ahead of the median of the other peers' clocks, or undefined if there are no other peers. */
 export function clockAheadMs(wallMs: number, others: readonly PeerClock[]): number | undefined {
   const ahead = others.map((other) => wallMs - (other.wallMs + other.ageMs)).toSorted((a, b) => a - b)
-  const [low, high] = [ahead[(ahead.length - 1) >> 1], ahead[ahead.length >> 1]]
+  const low = ahead[(ahead.length - 1) >> 1]
+  const high = ahead[ahead.length >> 1]
   if (low === undefined || high === undefined) return undefined
   // With an even number of clocks, the median is whichever of the two middle clocks is closer to this host's.
   return Math.abs(low) < Math.abs(high) ? low : high
@@ -25,7 +26,8 @@ export function clockAheadMs(wallMs: number, others: readonly PeerClock[]): numb
 export function describeClock(aheadMs: number | null | undefined): string | undefined {
   const minutes = Math.round(Math.abs(aheadMs ?? 0) / 60_000)
   if (Math.abs(aheadMs ?? 0) < OFF_MS) return undefined
-  const [hours, days] = [Math.round(minutes / 60), Math.round(minutes / 1_440)]
+  const hours = Math.round(minutes / 60)
+  const days = Math.round(minutes / 1_440)
   const far = days > 2 ? `${days} days` : hours > 1 ? `${hours} h` : `${minutes} min`
   return `${far} ${Number(aheadMs) > 0 ? 'ahead of' : 'behind'} most other peers`
 }

@@ -93,7 +93,8 @@ export type ProcessUsage = {
  */
 export function usageOf({ pid, startTime }: ProcessId): ProcessUsage | undefined {
   const waitedSeconds = waitedSecondsOf(pid)
-  const [status, io] = [countersOf(pid, 'status'), countersOf(pid, 'io')]
+  const status = countersOf(pid, 'status')
+  const io = countersOf(pid, 'io')
   // `stat` is read last, because its start time proves that the other files belonged to the same process.
   const fields = statFields(countersOf(pid, 'stat'))
   if (status === '' || 'ZX'.includes(stateIn(fields, startTime))) return undefined

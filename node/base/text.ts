@@ -39,7 +39,8 @@ export function decodeText(bytes: Uint8Array): string | NotText {
   }
   const text = decode(bytes.length, false)
   if (text !== undefined) return text
-  let [good, bad] = [0, bytes.length + 1]
+  let good = 0
+  let bad = bytes.length + 1
   while (bad - good > 1) {
     const middle = (good + bad) >>> 1
     if (decode(middle, true) === undefined) bad = middle

@@ -76,10 +76,8 @@ export async function publishRevision(session: Session, fleet: ReadFleet, draft:
   const madeMs = Math.min(Math.max(nowMs, lastMs + 1), nowMs + CLOCK_BEHIND_MS_MAX)
   const revision = isOfHosts(draft) ? { ...planned, madeMs } : planned
   const bytes = writeRevision(revision, await signed(session, 'revision', revision))
-  const [names, what] = [
-    { name: draft.fleet, project: draft.project },
-    `revision ${revision.number} of ${draft.fleet}`,
-  ]
+  const names = { name: draft.fleet, project: draft.project }
+  const what = `revision ${revision.number} of ${draft.fleet}`
   if (bytes.length > REVISION_BYTES_MAX)
     usage(`${what} has more than ${REVISION_BYTES_MAX} bytes`, 'divide the sites among two fleets')
   const uploads: Answer<'fleet.upload'>[] = []
@@ -93,7 +91,9 @@ export async function publishRevision(session: Session, fleet: ReadFleet, draft:
       }),
     )
   }
-  const [{ newest, stable }, startMs, afterMs] = [fleet.base, io.nowMs(), session.timeoutOr(COPY_MS)]
+  const { newest, stable } = fleet.base
+  const startMs = io.nowMs()
+  const afterMs = session.timeoutOr(COPY_MS)
   const without: string[] = []
   for (let notedMs = startMs; io.nowMs() - startMs < afterMs;) {
     const answer = await session.get('fleet.publish', {

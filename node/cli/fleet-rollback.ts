@@ -12,7 +12,9 @@ import { awaitRollout } from './waits/rollout.ts'
 import type { Session } from './session.ts'
 
 export async function rollBack(session: Session): Promise<number> {
-  const [name, to, dryRun] = [session.word('fleet'), session.count('to'), session.has('dryRun')]
+  const name = session.word('fleet')
+  const to = session.count('to')
+  const dryRun = session.has('dryRun')
   const base = await session.get('fleet.base', { name })
   const { candidate, newest, stable } = base
   let number = stable
@@ -40,7 +42,8 @@ export async function rollBack(session: Session): Promise<number> {
 
 /** Publishes revision `restores` again. Returns the new revision's number, or undefined if the operator declines. */
 async function restore(session: Session, name: string, restores: number): Promise<number | undefined> {
-  const [fleet, file] = [await readFleet(session, name), await fetchRevision(session, name, restores)]
+  const fleet = await readFleet(session, name)
+  const file = await fetchRevision(session, name, restores)
   if (await isUnvouched(session, file))
     usage(
       `revision ${restores} has no signature of your key or of a signer in this machine's configuration`,

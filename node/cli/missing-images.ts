@@ -12,7 +12,8 @@ import { onceStored } from './waits/volume.ts'
 type Spec = { readonly disks?: readonly { readonly image?: string }[] }
 
 /** The timeouts for planning and for running a download, enough for a terabyte on a distant peer. */
-const [PLAN_MS, PULL_MS] = [60_000, 24 * 3_600_000]
+const PLAN_MS = 60_000
+const PULL_MS = 24 * 3_600_000
 
 /**
  * Calls `create`. For each missing image, pulls the image and retries with its local name. Returns an exit status if

@@ -61,7 +61,8 @@ async function change(
 }
 
 async function read(session: Session): Promise<WrittenPolicy> {
-  const [word, flag] = [session.words['file'], session.text('file')]
+  const word = session.words['file']
+  const flag = session.text('file')
   const file =
     (word && flag ? undefined : (word ?? flag)) ??
     usage('name one file with the policy', 'godwit policy show > policy.yaml')

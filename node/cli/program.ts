@@ -70,7 +70,9 @@ const FIRST_OPTIONS: Readonly<Record<string, string>> = { '--peer': 'GODWIT_PEER
  * commands can repeat them.
  */
 function withFirstOptions(typed: readonly string[], io: Io): { argv: string[]; io: Io; first: string[] } {
-  const [argv, env, first] = [[...typed], { ...io.env }, [] as string[]]
+  const argv = [...typed]
+  const env = { ...io.env }
+  const first = [] as string[]
   for (let at = 0; argv[at]?.startsWith('-') === true;) {
     const [flag = '', attached] = (argv[at] ?? '').split(/=(.*)/s)
     const variable = FIRST_OPTIONS[flag]

@@ -116,7 +116,8 @@ export async function enqueueCreation(
     names,
   )
   if (waiting === undefined) return undefined
-  const [{ images }, { cloudInit, project = 'default' }] = [waiting, spec]
+  const { images } = waiting
+  const { cloudInit, project = 'default' } = spec
   const unknown = names.filter((name) => !images.some((image) => image.name === name))
   session.warn(unknown.map((name) => `image ${name} was not found: the command fails unless ${site} has it`))
   const params = {

@@ -20,7 +20,8 @@ const wishesOf = (session: Session): object => ({
 })
 
 export async function plan(session: Session): Promise<number> {
-  const [without, added] = [session.list('without'), session.list('addHost').map(addedHost)]
+  const without = session.list('without')
+  const added = session.list('addHost').map(addedHost)
   const answered = await session.ask('balance.plan', { ...wishesOf(session), without, added })
   await print(session, answered)
   if (without.length + added.length === 0) offer(session, answered.value)
@@ -28,7 +29,8 @@ export async function plan(session: Session): Promise<number> {
 }
 
 export async function rebalance(session: Session): Promise<number> {
-  const [accept, timeoutMs] = [session.text('accept'), Math.min(session.timeoutMs, PLANNING_MS)]
+  const accept = session.text('accept')
+  const timeoutMs = Math.min(session.timeoutMs, PLANNING_MS)
   if (session.has('dryRun')) {
     if (accept !== undefined) usage('--dry-run accepts nothing: leave out one of the two')
     const planned = await session.ask('balance.plan', { ...wishesOf(session), spreads: true }, timeoutMs)

@@ -32,7 +32,8 @@ const SLOW_MS = 15_000
  * The number of retries after FEATURE_OFF, and their interval. A leader raises its group's feature level within
  * seconds.
  */
-const [LEVEL_ATTEMPTS, LEVEL_MS] = [6, 500]
+const LEVEL_ATTEMPTS = 6
+const LEVEL_MS = 500
 
 const CUT_SHORT = 'it was lost during the command, so a change that was asked for may have been carried out'
 

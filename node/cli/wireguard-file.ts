@@ -10,7 +10,8 @@ import { portOf, reportChange } from './network-changes.ts'
 import type { Session } from './session.ts'
 
 export async function joinLaptop(session: Session): Promise<number> {
-  const [typed, dryRun] = [session.text('endpoint'), session.has('dryRun')]
+  const typed = session.text('endpoint')
+  const dryRun = session.has('dryRun')
   if (typed !== undefined && session.text('host') === undefined)
     usage('--endpoint needs --host, whose address it is')
   if (['csv', 'name'].includes(session.output.format))

@@ -33,7 +33,8 @@ export class Changes {
    */
   peers(mesh: Mesh, silent: Pick<ReadonlyMap<PeerId, unknown>, 'has' | 'keys'>): void {
     const { peers } = mesh
-    const [lost, found]: [PeerId[], PeerId[]] = [[], []]
+    const lost: PeerId[] = []
+    const found: PeerId[] = []
     for (const id of silent.keys()) if (!this.#lost.has(id) && peers[id] !== undefined) lost.push(id)
     for (const id of this.#lost) if (!silent.has(id) || peers[id] === undefined) found.push(id)
     for (const id of lost) this.#lost.add(id)

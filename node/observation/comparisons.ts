@@ -112,7 +112,8 @@ export class Comparisons {
   #answer(from: PeerId, frame: Uint8Array): Uint8Array {
     const asked = compareAsk.decode(frame)
     const known = this.#deps.liveness.members
-    const [members, digests] = [memberEntries(known), digestEntries(this.#deps.versions())]
+    const members = memberEntries(known)
+    const digests = digestEntries(this.#deps.versions())
     if (String([members, digests].map(checksumsOf)) === String([asked.members, asked.digests]))
       this.#compared.set(from, this.#changes())
     else if (!asked.isReturn) {

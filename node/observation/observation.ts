@@ -200,7 +200,8 @@ export class Observation {
   updateMembers(): void {
     const { peers } = this.#deps.agreement.mesh.state
     // A site's reports are dropped with its last peer, because nothing can update them any more.
-    const [ids, sites] = [admittedById(peers), admittedBySite(peers)]
+    const ids = admittedById(peers)
+    const sites = admittedBySite(peers)
     this.liveness.admit(ids)
     retain(this.#reports, ids, sites)
     for (const source of this.#moreVms.keys())
@@ -455,7 +456,8 @@ export class Observation {
     return transport.connected().flatMap((peer) => {
       const site = peers[peer]?.site
       if (site === undefined || site === this.#config.identity.site) return []
-      const [loss, rttMs] = [transport.packetLoss(peer), transport.rttMs(peer)]
+      const loss = transport.packetLoss(peer)
+      const rttMs = transport.rttMs(peer)
       return [{ peer, site, loss, rttMs, ...transport.bulkBytes(peer) }]
     })
   }

@@ -55,7 +55,8 @@ export function parsePressure(text: string): { some: number; full?: number } | u
     const found = new RegExp(`^${which} avg10=([\\d.]+)`, 'm').exec(text)?.[1]
     return found === undefined ? undefined : Math.min(1, Number(found) / 100)
   }
-  const [some, full] = [average('some'), average('full')]
+  const some = average('some')
+  const full = average('full')
   if (some === undefined) return undefined
   return full === undefined ? { some } : { some, full }
 }
@@ -83,7 +84,8 @@ const SECTOR_BYTES = 512
 
 /** Parses /proc/diskstats into the bytes read and written since boot. */
 export function parseDisks(text: string): { diskReadBytes: number; diskWrittenBytes: number } {
-  let [read, written] = [0, 0]
+  let read = 0
+  let written = 0
   for (const line of text.split('\n')) {
     const [, , name = '', , , sectorsRead, , , , sectorsWritten] = line.trim().split(/\s+/)
     if (!DISK.test(name)) continue

@@ -21,7 +21,8 @@ const OF_PEER = ['level', 'hypercore', 'webtorrent']
 export async function makeLaptopPackage(into: string): Promise<string> {
   const root = join(PROJECT, 'dist/laptop')
   // The application is in a subfolder, because npm leaves out node_modules at the top of a package.
-  const [app, code] = [join(root, 'app'), join(root, 'app/node')]
+  const app = join(root, 'app')
+  const code = join(root, 'app/node')
   const manifest = {
     ...about(),
     name: CLIENT_PACKAGE,

@@ -33,7 +33,8 @@ export function* findingBreaches(vms: readonly SiteVm[], hosts: readonly Host[])
   const byId = new Map(hosts.map((host) => [host.id, host]))
   const steps = Object.values(hosts[0]?.logs?.site.plans ?? {}).flatMap((plan) => plan.steps)
   const planned = new Set(steps.filter((step) => !isOver(step)).map(({ subject }) => subject))
-  const [breaches, work] = [[] as Breach[], new Work()]
+  const breaches = [] as Breach[]
+  const work = new Work()
   yield
   for (const vm of vms) {
     if (work.isPauseDue()) yield
@@ -66,7 +67,8 @@ export function whyHopeless(request: PlaceRequest, hosts: readonly Host[]): stri
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none')
   const [first] = able
   if (first?.logs === undefined) return undefined
-  const [{ mesh, site }, { require, ties }] = [first.logs, rulesOf(request)]
+  const { mesh, site } = first.logs
+  const { require, ties } = rulesOf(request)
   const isMetHere = (clauses: readonly Clause[]): boolean =>
     able.some((host) => whyUnmet(host, clauses) === undefined)
   if (!isMetHere(require)) {

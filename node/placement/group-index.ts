@@ -12,7 +12,8 @@ const made = new WeakMap<SiteState['vms'], { all: SiteVm[]; specs: string[]; ind
  * is validated by comparing each record and spec.
  */
 export function vmsByGroup({ vms }: SiteState): Index {
-  const [all, last] = [Object.values(vms), made.get(vms)]
+  const all = Object.values(vms)
+  const last = made.get(vms)
   if (
     last?.all.length === all.length &&
     all.every((vm, at) => vm === last.all[at] && vm.spec === last.specs[at])
@@ -28,7 +29,9 @@ export function vmsByGroup({ vms }: SiteState): Index {
  * share a group with any of them.
  */
 export function vmsAround(site: SiteState, ties: readonly Tie[]): SiteVm[] {
-  const [index, bonds, groups] = [vmsByGroup(site), new Set<string>(), new Set<string>()]
+  const index = vmsByGroup(site)
+  const bonds = new Set<string>()
+  const groups = new Set<string>()
   const add = ({ group, kind }: Tie): void => {
     groups.add(group)
     if (kind === 'together') bonds.add(group)

@@ -132,7 +132,8 @@ export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>
   const bonds = (each: typeof vm): Tie[] =>
     tiesOf(each).filter((tie) => tie.kind === 'together' && counts(tie))
   if (bonds(vm).length === 0) return []
-  const [records, bound] = [byGroup(others), new Set<Vm>()]
+  const records = byGroup(others)
+  const bound = new Set<Vm>()
   const groups = new Map(bonds(vm).map((tie) => [nameOfTie(tie), tie.group]))
   for (const [name, group] of groups) {
     const bondOf = (each: typeof vm): Tie[] => bonds(each).filter((tie) => nameOfTie(tie) === name)

@@ -60,7 +60,8 @@ export type Supposed = {
 export function supposing(hosts: readonly Host[], placed: readonly Supposed[], absent: VmId): Host[] {
   const site = hosts[0]?.logs?.site
   if (site === undefined) return [...hosts]
-  const [vms, reservations] = [{} as SiteState['vms'], { ...site.reservations }]
+  const vms = {} as SiteState['vms']
+  const reservations = { ...site.reservations }
   for (const vm of Object.values(site.vms)) if (vm.id !== absent) vms[vm.id] = vm
   for (const { bytes = 0, host, id, name, spec } of placed) {
     const disks = vms[id]?.disks ?? [{ image: '', bytes }]

@@ -19,7 +19,8 @@ export function whyNoPool(host: Host, request: PlaceRequest): Words | undefined 
     const counted = sharedPools.find(({ name }) => name === named)?.with ?? named
     return pools.find(({ name }) => name === counted)
   }
-  const [wanted, own] = [poolIn({ spec: request.spec }), logs?.site.vms[request.id ?? '']]
+  const wanted = poolIn({ spec: request.spec })
+  const own = logs?.site.vms[request.id ?? '']
   const stays = own?.host === id && poolIn(own) === wanted
   const pool = all.find(({ name }) => name === wanted)
   if (wanted !== undefined && pool === undefined && (request.isNew === true || (own?.host === id && !stays)))

@@ -78,7 +78,8 @@ export const rulesOf = ({ rules = NO_RULES }: Pick<PlaceRequest, 'rules'>): Retu
 
 export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefined {
   return firstDefined(clauses, (clause): Words | undefined => {
-    const [{ isPublished, say }, value] = [SUBJECTS[clause.kind], valueAt(host, clause)]
+    const { isPublished, say } = SUBJECTS[clause.kind]
+    const value = valueAt(host, clause)
     if (isMet(clause, value) || isPublished?.(host) === false) return undefined
     return { say: 'not-met', clause: clause.text, has: say(value, clause.name) }
   })

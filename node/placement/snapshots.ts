@@ -52,7 +52,8 @@ export const plannedTies = (ties: readonly WrittenTie[]): Tie[] =>
 /** Translates a request into a VM of the planner that needs a host. */
 export function newcomer(request: PlaceRequest, hosts: readonly Host[]): SnapshotVm {
   const filters = FILTERS.filter(({ isPlanned }) => !isPlanned)
-  const [refusals, scores] = [new Map<string, Words>(), new Map<string, number>()]
+  const refusals = new Map<string, Words>()
+  const scores = new Map<string, number>()
   for (const host of hosts) {
     const why = firstDefined(filters, ({ refuse }) => refuse(host, request))
     const score = pointsAt(host, request).reduce((sum, { points }) => sum + points, 0)
@@ -82,14 +83,16 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     return host === undefined || record.deleting ? [] : [{ record, host, vm: takenFrom(hosts, host, record) }]
   })
   const vms = Object.values(site.reservations).flatMap((each): SnapshotVm[] => {
-    const [{ host, lapsed, name, vm: id }, ties] = [each, plannedTies(tiesOf(each))]
+    const { host, lapsed, name, vm: id } = each
+    const ties = plannedTies(tiesOf(each))
     const counts = ties.length > 0 && !lapsed && hosts.has(host) && site.vms[id] === undefined
     return counts ? [{ id, name, host, ties, size: NO_SIZE, stays: 'is moving', needsNoSpare: true }] : []
   })
   const alike = new Map<string, SnapshotVm>()
   for (const [at, { host, record, vm }] of placed.entries()) {
     if (at % VMS_AT_ONCE === 0) yield
-    const [spec, request] = [specOf(record), requestOf(record)]
+    const spec = specOf(record)
+    const request = requestOf(record)
     const { prefer, require } = spec.placement ?? {}
     const key = JSON.stringify([needsOf(spec), spec.labels, spec.devices, spec.protect, require, prefer])
     const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
@@ -122,7 +125,8 @@ function takenFrom(hosts: ReadonlyMap<string, Host>, host: Host, vm: SiteVm): Sn
     for (const key of ['cpus', 'memoryMiB', 'diskBytes'] as const) committed[key] -= size[key]
     return { host: id, size }
   }
-  const [size, standby] = [sizeOf(demandOf(vm)), hosts.get(standbyOf(vm) ?? '')]
+  const size = sizeOf(demandOf(vm))
+  const standby = hosts.get(standbyOf(vm) ?? '')
   const copy = reservedAt(vm) === undefined ? { ...NO_SIZE, diskBytes: size.diskBytes } : size
   return {
     id: vm.id,

@@ -68,7 +68,8 @@ function* keepingVolumes(
   changes: readonly DiskChange[],
   { disks }: DiskChangePorts,
 ): Routine<readonly DiskChange[]> {
-  const [spec, { keepChanges }] = [specOf(grant), disks]
+  const spec = specOf(grant)
+  const { keepChanges } = disks
   const own = changes.find(({ image, slot }) => slot === CHANGES_SLOT && image !== undefined)
   const present = disks.stateOf(grant.vm)?.[CHANGES_SLOT]
   if (!own || !present || !keepChanges || !isContainer(spec) || spec.container?.system === true)

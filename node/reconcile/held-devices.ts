@@ -11,7 +11,8 @@ import type { Vms } from './vms.ts'
 /** Returns the devices that were removed from the VM's spec, and that its guest neither uses nor can still get. */
 export function releasedBy({ id, releasing }: SiteVm, vms: Vms): string[] {
   if (releasing === undefined || !vms.isSettled || vms.view(id)?.slow === true) return []
-  const [grant, machine] = [vms.grantOf(id), vms.machineOf(id)]
+  const grant = vms.grantOf(id)
+  const machine = vms.machineOf(id)
   // A start is in progress, perhaps with the earlier spec.
   if (machine === undefined && vms.hasGuest(id)) return []
   const used = [...(grant ? devicesOf(grant) : []), ...(hasSpec(machine) ? devicesOf(machine) : [])]

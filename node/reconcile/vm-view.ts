@@ -83,7 +83,8 @@ const barOf = ({ grant }: LocalVm): string => (grant && whyBarred(specOf(grant))
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
   if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
-  const [{ cpus, memoryMiB }, next] = [agreedSpec(machine), agreedSpec(grant)]
+  const { cpus, memoryMiB } = agreedSpec(machine)
+  const next = agreedSpec(grant)
   return cpus === next.cpus && memoryMiB === next.memoryMiB
     ? marks
     : { ...marks, runsWith: { cpus, memoryMiB } }

@@ -548,12 +548,14 @@ export class Vms {
   }
 
   #hasDisks(grant: Grant): boolean {
-    const [{ disks }, { vm }] = [this.#ports, grant]
+    const { disks } = this.#ports
+    const { vm } = grant
     return disks.has(vm) && areDisksOf(grant, disks.madeFrom(vm) ?? [], disks.originOf(vm))
   }
 
   #compareDisks(local: LocalVm): DiskMatch {
-    const [{ grant }, match] = [local, this.#compareFound(local)]
+    const { grant } = local
+    const match = this.#compareFound(local)
     return grant?.made !== true || match === 'current' || match === 'incomplete' ? match : 'lost'
   }
 

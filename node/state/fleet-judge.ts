@@ -81,7 +81,8 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
   })
 
   const allowed = Math.floor(amountOf(maxFailed, existing))
-  const [failed, silent] = [having(opened, 'failed'), having(opened, 'silent')]
+  const failed = having(opened, 'failed')
+  const silent = having(opened, 'silent')
   if (failed.length > allowed || failed.some((site) => site.wave === 1)) return verdict('withdraw', failed)
   if (pausedBy === 'operator') return verdict('wait')
   if (silent.length > acceptedSilent + (wave === 1 ? 0 : allowed))

@@ -37,14 +37,16 @@ export function overQuota(
   const quota = projectNamed(state, project)?.quota
   if (quota !== undefined && Object.keys(quota).length === 0) return undefined
   const members = membersOf(state, project)
-  const [had, wants] = [totalOf([members.get(next.id) ?? []].flat()), sizeOf(next)]
+  const had = totalOf([members.get(next.id) ?? []].flat())
+  const wants = sizeOf(next)
   const total = totalOf([...members.values()])
   for (const { name, sizeMiB } of freeVolumesOf(state, project)) {
     total.diskMiB += sizeMiB
     if (volumeIn(next, name)) had.diskMiB += sizeMiB
   }
   for (const resource of RESOURCES) {
-    const [more, used] = [wants[resource] - had[resource], total[resource]]
+    const more = wants[resource] - had[resource]
+    const used = total[resource]
     if (more <= 0) continue
     if (quota === undefined) return { code: 'NOT_FOUND', what: 'project', name: project }
     const limit = quota[resource] ?? Infinity

@@ -136,7 +136,8 @@ export function groupsOfSite(state: SiteState, vms: Iterable<SiteVm>): Groups {
 
 export function groupsOfMesh(state: MeshState): Groups {
   const members = Object.entries(state.tied ?? {}).flatMap(([id, { name, ties }]) => {
-    const [at, move] = [homeOf(state, id).site, state.moves[id]]
+    const at = homeOf(state, id).site
+    const move = state.moves[id]
     const to = move?.state === 'intended' ? move.to : undefined
     return state.sites[at] === undefined ? [] : ties.map((tie) => ({ id, name, tie, at, to }))
   })

@@ -106,7 +106,8 @@ export const refusal = (volume: string, cause: Cause, by = ''): Failure => ({
 export function whyNotHeld(state: Site, id: string, next: Stored): Failure | undefined {
   const vm = state.vms[id]
   for (const disk of volumesOf(next)) {
-    const [name, own] = [disk.volume, volumeIn(vm, disk.volume)]
+    const name = disk.volume
+    const own = volumeIn(vm, disk.volume)
     if (own !== undefined && (disk.isRemoved || !own.isRemoved)) continue
     const holder = holderOf(state, name)
     if (holder && isLeaving(holder, name)) return refusal(name, 'leaving', holder.name)

@@ -56,7 +56,8 @@ export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routi
   const { checks, name, to } = call.params
   const target = findTarget(context, to)
   if (call.hops > 0 || to === 'auto' || !target.ok) return
-  const [{ site }, found] = [target.value, call.found === undefined ? findVm(context, name) : ok(call.found)]
+  const { site } = target.value
+  const found = call.found === undefined ? findVm(context, name) : ok(call.found)
   if (!found.ok || [site, config.identity.site].includes(found.value.siteId)) return
   const { id: vm, siteId } = found.value
   const isLent = !hasRole(agreement.mesh.state, siteId, 'operator', site)

@@ -227,7 +227,8 @@ export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P>
     ])
     return Object.fromEntries(fields) as Names<P>
   }
-  const [names, withSite] = [namesBy(nameOfPeer), namesBy(uniqueNameOf)]
+  const names = namesBy(nameOfPeer)
+  const withSite = namesBy(uniqueNameOf)
   return isDeepStrictEqual(names, withSite) ? names : { ...names, withSite }
 }
 
@@ -247,6 +248,7 @@ export const isHostLost = (context: Context, id: PeerId): boolean =>
   !['alive', 'suspect'].includes(hostState(context, id))
 
 export function meansPeer(context: Context, typed: string, asked: string): boolean {
-  const [one, other] = [findPeer(context, typed), findPeer(context, asked)]
+  const one = findPeer(context, typed)
+  const other = findPeer(context, asked)
   return one.ok && other.ok && one.value.id === other.value.id
 }

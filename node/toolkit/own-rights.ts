@@ -22,7 +22,8 @@ export const seesPeer = (own: Own, peer: PeerId): boolean =>
  * @param at The id of the site at which the role is needed. The default is the whole mesh.
  */
 export function lacksRole(own: Own, what: string, role: Rights['role'], at?: string): Failure | undefined {
-  const [{ state }, { site, siteName }] = [own.agreement.mesh, own.config.identity]
+  const { state } = own.agreement.mesh
+  const { site, siteName } = own.config.identity
   if (hasRole(state, site, role, at)) return undefined
   return { code: 'SITE_LIMITED', what, site: siteName, ...(at && { role, at: state.sites[at]?.name ?? at }) }
 }

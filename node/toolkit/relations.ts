@@ -37,7 +37,8 @@ const isClosed = ({ config }: Context): boolean =>
 
 /** Whether a peer may read all data of this host. */
 export function readsAll(context: Context, peer: PeerId): boolean {
-  const [{ state }, { site: here }] = [context.agreement.mesh, context.config.identity]
+  const { state } = context.agreement.mesh
+  const { site: here } = context.config.identity
   const site = siteOf(context, peer)
   if (site === here || (site === '' && context.agreement.site.isMember(peer))) return true
   return !isClosed(context) && (isTrusted(state, peer) || hasRole(state, site, 'operator', here))
@@ -61,7 +62,9 @@ export const isOffered = (context: Context, peer: PeerId, id: string): boolean =
 /** Whether the VM belongs to the site of `peer`, is moving there, or belongs to a site that was given up to that site. */
 export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
   const { mesh, site: own } = context.agreement
-  const [site, home, move] = [siteOf(context, peer), homeOf(mesh.state, vm).site, mesh.state.moves[vm]]
+  const site = siteOf(context, peer)
+  const home = homeOf(mesh.state, vm).site
+  const move = mesh.state.moves[vm]
   const { givenUp } = mesh.state.sites[home] ?? {}
   return (
     home === site ||

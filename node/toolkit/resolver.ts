@@ -186,7 +186,8 @@ export function* claimMachine(
   job: Pick<Job, 'atEnd'>,
   vm: Parameters<typeof checkNoTwinRuns>[1],
 ): Routine {
-  const [claimed, machine] = [claimedAt(context), machineOf(vm.id)]
+  const claimed = claimedAt(context)
+  const machine = machineOf(vm.id)
   if (yield* poll(CLAIM_MS, () => !claimed.has(machine) && claimed.add(machine)))
     job.atEnd(() => claimed.delete(machine))
   yield* checkNoTwinRuns(context, vm)

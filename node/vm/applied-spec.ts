@@ -72,7 +72,8 @@ export function compareSpecs(
   const live = { ...shown, container, machine: shown.machine ?? 1, nics, uuid }
   const applied = appliedOf(file, site)
   const keys = KEYS.flatMap((key): Differing[] => {
-    const [present, wanted] = [short(live[key]), short(file[key])]
+    const present = short(live[key])
+    const wanted = short(file[key])
     if (key === 'disks' ? hasDisks(live, keepingKernel(live, file)) : present === wanted) return []
     if (CHOSEN.includes(key) && file[key] === undefined) return []
     // A `barred` that a transfer has set is not drift, because overwriting it would let the VM run twice.

@@ -117,7 +117,9 @@ function accountOf(
 /** The names of the signals in the order of their numbers, starting at 1. */
 const SIGNALS =
   'HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS'
-const [SIGTERM, SIGRTMIN, SIGRTMAX] = [15, 34, 64]
+const SIGTERM = 15
+const SIGRTMIN = 34
+const SIGRTMAX = 64
 const SYSTEMD_HALT = SIGRTMIN + 3
 
 function signalOf(text: string): number | undefined {

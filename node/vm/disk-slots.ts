@@ -78,7 +78,8 @@ export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _removed
 export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
   const slots = Math.max(state.length, slotCount(slotted(spec)))
   return Array.from({ length: slots }, (_, slot): DiskChange[] => {
-    const [present, wanted] = [state[slot], diskIn(spec, slot)]
+    const present = state[slot]
+    const wanted = diskIn(spec, slot)
     if (wanted === undefined) return present !== undefined && isGap(present) ? [] : [{ slot, ...GAP }]
     const { image, bytes: least } = wanted.source ?? GAP
     const bytes = Math.max(least, (wanted.sizeMiB ?? 0) * MIB)

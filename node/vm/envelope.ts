@@ -26,7 +26,8 @@ export type SecretValues = ReadonlyMap<string, string>
 /** Returns 32 random bytes. */
 type NewKey = () => Uint8Array
 
-const [KEY_BYTES, TAG_BYTES] = [32, 16]
+const KEY_BYTES = 32
+const TAG_BYTES = 16
 /** The number of characters of a wrapped key, including its colon. */
 const WRAPPED_LENGTH = 1 + Math.ceil(((2 * KEY_BYTES + TAG_BYTES) * 4) / 3)
 /** A constant nonce is safe, because each key encrypts only one message. */
@@ -46,7 +47,8 @@ export function seal(
   hosts: readonly Uint8Array[],
   newKey: NewKey,
 ): string {
-  const [head, key] = [`1:${to.site}:${to.project}`, newKey()]
+  const head = `1:${to.site}:${to.project}`
+  const key = newKey()
   const body = encrypt(key, head, Buffer.from(JSON.stringify([...values]))).toString('base64url')
   return [head, body, ...hosts.slice(0, SEALED_HOSTS_MAX).map((host) => wrap(key, head, host, newKey))].join(
     ':',

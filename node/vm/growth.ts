@@ -43,7 +43,8 @@ export function memoryMaxMiB(spec: Spec): number | undefined {
 
 /** Returns why the running machine cannot get the CPUs and the memory of `next`, or undefined if it can. */
 export function whyNoGrowth(running: Spec, next: Pick<Spec, 'cpus' | 'memoryMiB'>): string | undefined {
-  const [cpus, moreMiB] = [cpusMax(running) ?? running.cpus, next.memoryMiB - running.memoryMiB]
+  const cpus = cpusMax(running) ?? running.cpus
+  const moreMiB = next.memoryMiB - running.memoryMiB
   const mostMiB = memoryMaxMiB(running)
   if (next.cpus < running.cpus || moreMiB < 0) return 'CPUs and memory cannot be taken out'
   if (!hasSockets(running))

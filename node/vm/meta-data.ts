@@ -17,7 +17,8 @@ export function metaDataOf(vm: VmId, { cloudInit, machine = 1, name }: VmSpec): 
 
 /** Whether a fork, or a VM from a backup, has the meta-data that its original VM got from the spec `written`. */
 export function keepsIdentity(twin: Seeded, written: Seeded): boolean {
-  const [kept = '', own] = [twin.cloudInit?.metaData, written.cloudInit?.metaData]
+  const kept = twin.cloudInit?.metaData ?? ''
+  const own = written.cloudInit?.metaData
   const [, original] = /^instance-id: ([0-9a-z]{8}-[0-9A-Z]{26})$/m.exec(kept) ?? []
   if (original === undefined) return false
   return own === undefined

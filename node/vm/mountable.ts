@@ -78,7 +78,8 @@ function whyNotImage(
     earlier(disk, origins) !== undefined
   )
     return undefined
-  const [found, { arch = 'x86-64', name }] = [origins.containerIn(image), spec]
+  const found = origins.containerIn(image)
+  const { arch = 'x86-64', name } = spec
   if (!isContainer(spec))
     return (
       found && { why: `${image} is the image of a container`, next: `godwit run ${name} --image ${image}` }

@@ -90,12 +90,14 @@ const hardTies = ({ placement }: Ruled, kind: Tie['kind']): Tie[] =>
 export function contradiction(vm: Ruled, others: readonly Ruled[]): string | undefined {
   const members = [vm, ...others].flatMap((spec) => tiesIn(spec.placement).map((tie) => ({ spec, tie })))
   const groups = [...Map.groupBy(members, ({ tie }) => nameOfTie(tie))].flatMap(([name, all]) => {
-    const [hard, specs] = [all.find(({ tie }) => isHard(tie))?.tie, all.map(({ spec }) => spec)]
+    const hard = all.find(({ tie }) => isHard(tie))?.tie
+    const specs = all.map(({ spec }) => spec)
     return hard ? [{ ...hard, name, specs, max: Math.min(...all.map(({ tie }) => tie.max ?? 1)) }] : []
   })
   for (const by of new Set(groups.map((group) => group.by))) {
     const open = new Set(groups.filter((group) => group.kind === 'together' && implies(group.by, by)))
-    const [bound, bonds] = [new Set([vm]), [] as string[]]
+    const bound = new Set([vm])
+    const bonds = [] as string[]
     for (const spec of bound)
       for (const group of open) {
         if (!group.specs.includes(spec)) continue

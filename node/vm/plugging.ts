@@ -72,7 +72,8 @@ function grown(started: VmSpec, next: VmSpec, keys: readonly string[]): VmSpec |
 }
 
 function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs, 'cards' | 'keys'> | Refused {
-  const [own, wanted] = [slotted(running), slotted(next)]
+  const own = slotted(running)
+  const wanted = slotted(next)
   const gone = own.find(({ slot }) => diskIn(next, slot) === undefined)
   if (gone !== undefined)
     return { why: `disk ${gone.slot} goes only while the guest is off, so that the snapshot has all of it` }
@@ -81,7 +82,8 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
     return { why: 'a disc drive cannot be plugged in, only its disc changed' }
   const changes = changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined)
   for (const disk of wanted.filter(({ media }) => media !== 'cdrom')) {
-    const [bus, before] = [busOf(next, disk), diskIn(running, disk.slot)]
+    const bus = busOf(next, disk)
+    const before = diskIn(running, disk.slot)
     if ([before ?? disk, disk].some((each) => busOf(running, each) !== bus))
       return { why: `the bus of disk ${disk.slot} is fixed when its machine starts` }
     if (bus === 'sata' && (before === undefined || changes.some(({ slot }) => slot === disk.slot)))

@@ -39,7 +39,8 @@ function filledScalars(written: string, fill: (text: string) => string): { text:
     return {
       why: `line ${error.linePos?.[0].line} of the user data is not YAML; within brackets a reference needs quotes`,
     }
-  let [text, from] = ['', 0]
+  let text = ''
+  let from = 0
   visit(document, {
     Scalar(_, { range, source: scalar = '' }) {
       const filled = fill(scalar)

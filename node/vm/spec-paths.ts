@@ -15,7 +15,8 @@ export const isUnder = (keys: readonly string[], key: string): boolean =>
 
 /** Returns the dotted paths at which two specs differ. */
 export function keysBetween(one: VmSpec, other: VmSpec): string[] {
-  const [a, b] = [flat(one), flat(other)]
+  const a = flat(one)
+  const b = flat(other)
   return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
 }
 

@@ -5,7 +5,8 @@ import { specOf } from './stored-spec.ts'
 export function inStartOrder<V extends { readonly name: string; readonly spec: string }>(
   vms: readonly V[],
 ): V[] {
-  const [left, named] = [new Set(vms), Map.groupBy(vms, ({ name }) => name)]
+  const left = new Set(vms)
+  const named = Map.groupBy(vms, ({ name }) => name)
   const visit = (vm: V): V[] =>
     left.delete(vm)
       ? [

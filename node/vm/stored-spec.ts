@@ -134,7 +134,8 @@ const parentOf = (root: object, path: Path): Record<PropertyKey, unknown> | unde
 
 /** @returns The removed value; undefined when there is none at `path`. */
 function removeAt(root: object, path: Path): unknown {
-  const [parent, key] = [parentOf(root, path), path.at(-1)]
+  const parent = parentOf(root, path)
+  const key = path.at(-1)
   if (parent === undefined || key === undefined) return undefined
   const value = parent[key]
   delete parent[key]
@@ -142,6 +143,7 @@ function removeAt(root: object, path: Path): unknown {
 }
 
 function insertAt(root: object, path: Path, value: unknown): void {
-  const [parent, key] = [parentOf(root, path), path.at(-1)]
+  const parent = parentOf(root, path)
+  const key = path.at(-1)
   if (parent !== undefined && key !== undefined) parent[key] = value
 }

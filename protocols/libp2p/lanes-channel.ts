@@ -262,7 +262,8 @@ export class LanesChannel implements Channel {
     let minRttMs = (await widen.roundTrip())?.minRttMs ?? BULK_LANES_RTT_MS_MIN
     do {
       this.#fills = this.#fillsLeftWaiting = 0
-      const [fromMs, before] = [performance.now(), this.#sender.acknowledgedBytes]
+      const fromMs = performance.now()
+      const before = this.#sender.acknowledgedBytes
       await rest(MEASURE_TRIPS * minRttMs)
       const tookMs = performance.now() - fromMs
       const speed = (this.#sender.acknowledgedBytes - before) / tookMs

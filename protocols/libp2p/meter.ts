@@ -143,7 +143,8 @@ export class SocketMeter implements Meter {
       const user = streamID === 0 ? 'pings' : muxer.streams.find(({ streamId }) => streamId === streamID)
       this.#weigh(account, user ?? 'connections', FRAME_BYTES + (type === YAMUX.data ? length : 0))
     }
-    const [send, handle] = [muxer.sendFrame.bind(muxer), muxer.handleFrame.bind(muxer)]
+    const send = muxer.sendFrame.bind(muxer)
+    const handle = muxer.handleFrame.bind(muxer)
     muxer.sendFrame = (header, data) => {
       count(header)
       return send(header, data)
@@ -221,7 +222,8 @@ export class SocketMeter implements Meter {
       payloadBytes(socket) + estimatedBytes(account) + account.correctionBytes - account.settledBytes
     if (due <= 0) return
     account.settledBytes += due
-    const [bytes, whole] = [this.#bytesOf(peer), totalOf(account.shares)]
+    const bytes = this.#bytesOf(peer)
+    const whole = totalOf(account.shares)
     for (const purpose of PURPOSES) bytes[purpose] += (due * account.shares[purpose]) / whole
   }
 

@@ -56,7 +56,8 @@ export async function openOperatorPort(
   const strangers = new Map<string, string>()
   const open = new Set<Socket>()
   const accept = (raw: Socket): void => {
-    const [end, address] = [endOf(raw), raw.remoteAddress ?? '']
+    const end = endOf(raw)
+    const address = raw.remoteAddress ?? ''
     const near = [...strangers.values()].filter((each) => each === address).length
     if (strangers.size >= STRANGERS_MAX.all || near >= STRANGERS_MAX.address) return void raw.destroy()
     open.add(raw)
@@ -73,7 +74,8 @@ export async function openOperatorPort(
     socket.on('error', () => socket.destroy())
     socket.setKeepAlive(true, KEEP_ALIVE_MS)
     const purpose = PURPOSES.find((each) => protocolOf(each) === socket.alpnProtocol)
-    const [end, address] = [endOf(socket), socket.remoteAddress ?? '']
+    const end = endOf(socket)
+    const address = socket.remoteAddress ?? ''
     verifyCertificate(socket.getPeerCertificate().raw).then(
       (id) => {
         if (purpose === undefined) return socket.destroy()

@@ -256,7 +256,8 @@ export class Libp2pTransport implements Transport {
     this.#gate.allow(peers)
     for (const peer of before.keys()) if (!this.#gate.admits(peer)) this.#part(peer, 'not allowed any more')
     for (const peer of this.#gate.peers()) {
-      const [known, now] = [before.get(peer) ?? [], this.#gate.addressesOf(peer)]
+      const known = before.get(peer) ?? []
+      const now = this.#gate.addressesOf(peer)
       if (before.has(peer) && String(known) === String(now)) continue
       this.#storeAddresses(peer)
       const news = now.filter((address) => !known.includes(address))

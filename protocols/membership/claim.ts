@@ -42,6 +42,7 @@ export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update
 
 /** Converts a claim into an update for a message. Messages cannot say that a member is `unknown`. */
 export function updateOf(roster: Roster, { slot, rank, incarnation, by }: Claim): Update {
-  const [peer, state] = [peerAt(roster, slot), standingOf(rank) as State]
+  const peer = peerAt(roster, slot)
+  const state = standingOf(rank) as State
   return by === NO_SLOT ? { peer, state, incarnation } : { peer, state, incarnation, by: peerAt(roster, by) }
 }

@@ -35,7 +35,8 @@ export function newRumours(peers: number): Rumours {
   const enough = TIMES * Math.ceil(Math.log10(peers + 1))
   const next = new Uint16Array(peers + enough)
   for (let head = peers; head < next.length; head++) next[head] = head
-  const [kinds, said] = [new Uint8Array(peers), new Uint8Array(peers)]
+  const kinds = new Uint8Array(peers)
+  const said = new Uint8Array(peers)
   return { kinds, said, next, previous: next.slice(), enough, count: 0, urgent: 0 }
 }
 

@@ -256,7 +256,8 @@ function add({ arrived, sorted }: Link, ms: number): void {
 
 /** Returns the first index in `sorted` whose value is not less than `ms`. */
 function placeOf(sorted: readonly number[], ms: number): number {
-  let [from, to] = [0, sorted.length]
+  let from = 0
+  let to = sorted.length
   while (from < to) {
     const middle = (from + to) >> 1
     if ((sorted[middle] as number) < ms) from = middle + 1

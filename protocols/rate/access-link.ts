@@ -158,7 +158,8 @@ function speedOfAll(speeds: readonly (number | undefined)[]): number | undefined
 
 /** Returns the speed in bytes per ms, or undefined with fewer than two samples. */
 function speedOf(total: ByteCount): number | undefined {
-  const [first, last] = [total[0], total.at(-1)]
+  const first = total[0]
+  const last = total.at(-1)
   if (first === undefined || last === undefined || first === last) return undefined
   return (last.bytes - first.bytes) / Math.max(1, last.atMs - first.atMs)
 }

@@ -94,7 +94,8 @@ export function sidesOf(peers: readonly Measured[]): Side[] {
   const tree = spanning(linksOf(peers)).toSorted((one, other) => other.rttMs - one.rttMs)
   let cuts = 0
   for (let count = 1; count < Math.min(SIDES_MAX, tree.length); count++) {
-    const [longest, next] = [tree[count - 1]?.rttMs ?? 0, tree[count]?.rttMs ?? 0]
+    const longest = tree[count - 1]?.rttMs ?? 0
+    const next = tree[count]?.rttMs ?? 0
     if (longest >= LONG_MS && longest >= LONGER * next) cuts = count
   }
   const sides = new Sets()
@@ -155,7 +156,8 @@ class Sets {
    * @returns Whether the names were in different sets.
    */
   join(a: string, b: string): boolean {
-    const [one, other] = [this.find(a), this.find(b)]
+    const one = this.find(a)
+    const other = this.find(b)
     this.#parents.set(one, other)
     return one !== other
   }

@@ -74,7 +74,8 @@ export function testSpeed(
 ): void {
   const test = (bytes: number, earlier?: number): void =>
     receivePart(ports, from, bytes, (arrivals) => {
-      const [first, last] = [arrivals[0], arrivals.at(-1)]
+      const first = arrivals[0]
+      const last = arrivals.at(-1)
       const speed = speedOf(arrivals) ?? earlier
       if (first === undefined || last === undefined || last.bytes < bytes) return done(speed)
       if (bytes === SPEED_TEST_BYTES || last.atMs - first.atMs >= PART_MS.enough) return done(speed)

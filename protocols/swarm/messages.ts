@@ -228,7 +228,9 @@ export function decode(frame: Uint8Array): Message | Piece {
     throw new GodwitError({ code: 'FRAME_TOO_LARGE', bytes: frame.length, bytesMax: FRAME_BYTES_MAX })
   const view = Buffer.from(frame.buffer, frame.byteOffset, frame.length)
   if (view.length <= HEAD_BYTES) return refuse('a head and data')
-  const [index, at, total] = [view.readUInt32BE(1), view.readUInt32BE(5), view.readUInt32BE(9)]
+  const index = view.readUInt32BE(1)
+  const at = view.readUInt32BE(5)
+  const total = view.readUInt32BE(9)
   const data = frame.subarray(HEAD_BYTES)
   if (index >= IMAGE_CHUNKS_MAX) return refuse('the index of a chunk')
   if (total > FRAME_MAX || at + data.length > total) return refuse('a part of a frame')

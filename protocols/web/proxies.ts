@@ -92,6 +92,7 @@ function parseProxy(variable: string, text: string): Proxy {
       `${variable} must be [SCHEME://][USER:PASSWORD@]HOST[:PORT], with one of ${SCHEMES.join(', ')}; in a password write / # ? as %2F %23 %3F`,
     )
   const port = Number(url.port || (scheme === 'https' ? 443 : 1080))
-  const [user, password] = [unescaped(url.username), unescaped(url.password)]
+  const user = unescaped(url.username)
+  const password = unescaped(url.password)
   return { variable, scheme, hostname: url.hostname, port, user, password }
 }

@@ -230,7 +230,8 @@ async function followAdvice(chain: Chain): Promise<boolean> {
     await Promise.all(problems.map((problem) => takeAdvice(chain, problem)))
     await until(chain, ADVICE_MS.each, () => ailmentsOf(chain).length < ailing.length)
   }
-  const [left, problems] = [ailmentsOf(chain), await problemsAt(chain, office)]
+  const left = ailmentsOf(chain)
+  const problems = await problemsAt(chain, office)
   for (const ailment of left) {
     const said = problems
       .filter((problem) => names(problem, ailment.vm))
@@ -354,7 +355,8 @@ type VolumeLocation = { readonly site: string; readonly volume: string | undefin
  * detached there before any guest used it.
  */
 function placeOf({ data, shops }: Chain, vm: string, last: VolumeLocation): VolumeLocation {
-  const [site = last.site, { volume }] = [data.siteOf(vm), last]
+  const site = data.siteOf(vm) ?? last.site
+  const { volume } = last
   const namesAt = (at: string): string[] => shops.stateOf(at)?.volumes?.map(({ name }) => name) ?? []
   if (volume === undefined || site === last.site || namesAt(last.site).includes(volume)) return last
   const found = namesAt(site).find((name) => `${name}-`.startsWith(`${volume}-`))

@@ -39,10 +39,8 @@ export function checkStrangers({ flag, orders, shops }: Chain): void {
  */
 export async function loseOffice(chain: Chain): Promise<void> {
   const { flag, shops, terminals } = chain
-  const [office, heir] = [
-    shops.cluster.host(`${OFFICE}-1`),
-    shops.up().find(({ terms }) => terms.site !== OFFICE),
-  ]
+  const office = shops.cluster.host(`${OFFICE}-1`)
+  const heir = shops.up().find(({ terms }) => terms.site !== OFFICE)
   if (heir === undefined) return
   for (const host of shops.up(OFFICE)) host.cutPower()
   recoverLog(shops, heir, MESH_GROUP)

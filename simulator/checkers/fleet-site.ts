@@ -79,7 +79,8 @@ export class FleetSite {
     for (const { node } of this.hosts) {
       const group = node?.context.agreement.site
       if (group === undefined || group.appliedIndex <= this.#index) continue
-      const [before, all] = [this.vms, Object.values(group.state.vms)]
+      const before = this.vms
+      const all = Object.values(group.state.vms)
       this.#index = group.appliedIndex
       this.vms = new Map(all.filter(({ deleting }) => !deleting).map((vm) => [vm.name, { ...vm }]))
       const usedMiB = all.reduce((sum, vm) => sum + agreedSpec(vm).memoryMiB, 0)

@@ -37,7 +37,8 @@ export const leasesMonth: Scenario = {
     })
     const dice = world.random('month')
     const events = Array.from({ length: DAYS }, (_day, day) => dayOf(site, dice, day * DAY_MS, moment))
-    let [trueMs, atMs] = [-Infinity, 0]
+    let trueMs = -Infinity
+    let atMs = 0
     for (const event of events.flat().toSorted((a, b) => a.atMs - b.atMs)) {
       atMs += Math.min(QUIET_MS, event.atMs - trueMs)
       trueMs = event.atMs

@@ -204,7 +204,8 @@ export class Peer {
       },
       seed: (vm, done) =>
         void this.life.clock.after(site.workMs(), () => {
-          const [disk, epoch] = [driver.disk, machine.grant?.epoch]
+          const disk = driver.disk
+          const epoch = machine.grant?.epoch
           if (disk === undefined || epoch === undefined)
             return done(failed({ code: 'NOT_FOUND', what: 'VM', name: vm }))
           const about = { vm, epoch, atMs: 0, cause: 'pair', lineage: [], guest: 'running' as const }

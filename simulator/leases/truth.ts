@@ -79,7 +79,8 @@ export class Truth {
 
   committed({ generation }: Log, entry: SiteCommand, before: SiteState, after: SiteState): void {
     const command = entry.kind === 'vm-transition' ? entry.step : entry
-    const [was, { epoch, host, pair }] = [before.vms[VM.id] as SiteVm, after.vms[VM.id] as SiteVm]
+    const was = before.vms[VM.id] as SiteVm
+    const { epoch, host, pair } = after.vms[VM.id] as SiteVm
     if (was.pair === pair && was.epoch === epoch) return
     const place = `${this.#site.machine(host)?.name} ${epoch.join('.')}`
     this.#site.world.record(`log ${generation}: ${command.kind}, ${place}, ${pair?.state} ${pair?.n}`)

@@ -13,7 +13,8 @@ const ruleOf = (why: string): string => why.split(':')[0] ?? ''
  * @param attempt Runs the seed with that many peers, and returns why it failed, or an empty string if it passed.
  */
 export function fewestPeers(peers: number, why: string, attempt: (peers: number) => string): number {
-  let [held, failed] = [0, peers]
+  let held = 0
+  let failed = peers
   for (let tries = 0; tries < TRIES_MAX && failed - held > 1; tries++) {
     const middle = Math.floor((held + failed) / 2)
     if (ruleOf(attempt(middle)) === ruleOf(why)) failed = middle

@@ -42,7 +42,8 @@ const { minutes, seed, folder } = new Command('npm run nightly --')
   .opts<{ minutes: number; seed?: number; folder: string }>()
 
 makeFolder(folder)
-const [faultsFile, summaryFile] = [join(folder, 'faults.json'), join(folder, 'summary.md')]
+const faultsFile = join(folder, 'faults.json')
+const summaryFile = join(folder, 'summary.md')
 const started = Date.now()
 const firstSeed = seed ?? Math.floor(started / DAY_MS) * SEEDS_A_DAY
 

@@ -51,7 +51,8 @@ export async function walk(terms: NightOptions): Promise<Night> {
 
   const twice = async (thread: Thread, subject: Subject, seed: number): Promise<string> => {
     const sum = walked.get(subject.name) as Walked
-    const [first, second] = [await subject.run(thread, seed), await subject.run(thread, seed)]
+    const first = await subject.run(thread, seed)
+    const second = await subject.run(thread, seed)
     const isSame = first.hash === second.hash
     const why = isSame ? first.why : `not deterministic: ${first.hash}, then ${second.hash}`
     sum.seeds++
@@ -66,7 +67,8 @@ export async function walk(terms: NightOptions): Promise<Night> {
     const subject = subjects.find(({ name }) => name === fault.subject)
     return subject === undefined ? [] : [{ subject, fault, seed: fault.seed }]
   })
-  let [turn, round] = [0, 0]
+  let turn = 0
+  let round = 0
   const next = (): { subject: Subject; fault?: Fault; seed: number } | undefined => {
     const earlier = again.shift()
     if (earlier !== undefined) return earlier

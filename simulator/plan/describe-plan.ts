@@ -77,7 +77,9 @@ function roundTripsOf({ jitter, roundTripMs, sites }: MeshPlan): string[] {
       row.slice(a + 1).map((ms, b) => ({ ms, name: `${sites[a]?.name}–${sites[a + 1 + b]?.name}` })),
     )
     .toSorted((one, other) => one.ms - other.ms)
-  const [least, median, most] = [pairs[0], pairs[Math.floor(pairs.length / 2)], pairs.at(-1)]
+  const least = pairs[0]
+  const median = pairs[Math.floor(pairs.length / 2)]
+  const most = pairs.at(-1)
   if (least === undefined || median === undefined || most === undefined) return []
   const shown = ({ ms, name }: typeof least): string => `${round(ms)} ms (${name})`
   const range =

@@ -71,7 +71,8 @@ function applyTable(table: Table, { losses, places, telling, times }: Dependenci
   const unknown = new Map<string, number>()
   const pairs = new Map<string, { readonly a: Found; readonly b: Found; readonly all: MeasuredPair[] }>()
   for (const pair of measuredPairs(table, telling)) {
-    const [a, b] = [places.find(pair.from.text), places.find(pair.to.text)]
+    const a = places.find(pair.from.text)
+    const b = places.find(pair.to.text)
     for (const [{ text }, place] of [
       [pair.from, a],
       [pair.to, b],
@@ -149,7 +150,8 @@ function fillTimes({ roundTrip }: MeshFile, sites: readonly Site[], times: Pairs
   const assumed: string[] = []
   const ways = roundTrip === undefined ? shortestWays(times, sites.length) : undefined
   const matrix = times.fill((a, b) => {
-    const [one, other] = [sites[a], sites[b]]
+    const one = sites[a]
+    const other = sites[b]
     if (one?.pingMs !== undefined || other?.pingMs !== undefined)
       return (one?.pingMs ?? 0) + (other?.pingMs ?? 0)
     if (roundTrip !== undefined) return roundTrip

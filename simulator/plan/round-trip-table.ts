@@ -63,7 +63,9 @@ function fromList(table: Table, at: number, telling: Telling): MeasuredPair[] {
     telling.cellFault(table, cell, 'no column is titled ms, rtt or round trip')
     return []
   }
-  const [from, to, loss] = [column(TITLES.from), column(TITLES.to), column(TITLES.loss)]
+  const from = column(TITLES.from)
+  const to = column(TITLES.to)
+  const loss = column(TITLES.loss)
   return table.rows.slice(at + 1).flatMap((row) => {
     const lost = loss < 0 ? undefined : row[loss]
     return pairOf(

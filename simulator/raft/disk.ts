@@ -150,7 +150,8 @@ export class RaftDisk {
    * @returns The two keys, if there are two records.
    */
   misdirect(group: string, onto: string): string | undefined {
-    const [here, there] = [this.#slot(group), this.#slot(onto)]
+    const here = this.#slot(group)
+    const there = this.#slot(onto)
     const strays = [...here.bytes.keys()].filter((place) => group === onto || isEntry(place))
     if (strays.length === 0) return undefined
     const from = this.#dice.pick(strays)

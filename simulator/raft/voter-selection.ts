@@ -56,7 +56,8 @@ export class Placing {
     const startUs = timeline.nowUs
     for (const { id, host } of this.#group.alive()) {
       if (id === member.id) continue
-      const [here, there] = [member.host.number, host.number]
+      const here = member.host.number
+      const there = host.number
       network.send(here, there, () =>
         host.whenAwake(() => network.send(there, here, () => this.#hear(member.id, id, startUs))),
       )

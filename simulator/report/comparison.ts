@@ -73,7 +73,8 @@ export function compare(a: Side, b: Side): Comparison {
 
 function rowOf(a: Measure, b: Measure): Compared {
   const scale = scaleOf(a.unit, [...a.values, ...b.values])
-  const [medianA, medianB] = [medianOf(a), medianOf(b)]
+  const medianA = medianOf(a)
+  const medianB = medianOf(b)
   const say = (value: number | null): string => (value === null ? NEVER : withUnit(value, scale))
   return {
     a,
@@ -133,7 +134,8 @@ function answerOf(rows: readonly Compared[]): string[] {
 const RUNS_MIN = 6
 
 function notesOf(a: Side, b: Side): string[] {
-  const [one, other] = [a.study, b.study]
+  const one = a.study
+  const other = b.study
   const sides = [
     { ...a, name: 'A' },
     { ...b, name: 'B' },
@@ -183,7 +185,8 @@ function changesOf(a: StudyResult, b: StudyResult): ChangedFile[] {
 type File = StudyResult['files'][number]
 
 function changed(a: File | undefined, b: File | undefined): ChangedFile[] {
-  const [old, next] = [linesOf(a?.text ?? ''), linesOf(b?.text ?? '')]
+  const old = linesOf(a?.text ?? '')
+  const next = linesOf(b?.text ?? '')
   if (old.join('\n') === next.join('\n')) return []
   const name = [...new Set([a?.name, b?.name])].filter((each) => each !== undefined).join(' and ')
   if (Math.max(old.length, next.length) > LINES_MAX) return [{ name, lines: undefined }]

@@ -48,7 +48,9 @@ const titleOf = (group: string): string =>
 export const upper = (text: string): string => text.slice(0, 1).toUpperCase() + text.slice(1)
 
 function curveOf({ name, stepS, values }: StudyResult['series'][number]): Curve {
-  let [peakAt, sum, known] = [-1, 0, 0]
+  let peakAt = -1
+  let sum = 0
+  let known = 0
   for (const [at, value] of values.entries()) {
     if (value === null) continue
     known++

@@ -179,7 +179,8 @@ function names(curves: readonly Curve[], y: (value: number) => number): Markup[]
 
 /** Draws a small plot of one series, on the same axes as all other series of its group. */
 export function small(curve: Curve, { lengthS, peak }: Group): Markup {
-  const [width, height] = [POINTS_SMALL, 22]
+  const width = POINTS_SMALL
+  const height = 22
   const y = (value: number): number => height - (value / Math.max(peak, 1e-9)) * (height - 1)
   const line = lineOf(curve, POINTS_SMALL, { width, lengthS: Math.max(lengthS, 1e-9), y })
   // Each segment is closed for filling: down to the axis at its end, and back to where it began.

@@ -14,7 +14,9 @@ export function isClear(a: Measure, b: Measure): boolean {
     ...a.values.map((value) => ({ value: value ?? worst, isA: true })),
     ...b.values.map((value) => ({ value: value ?? worst, isA: false })),
   ].toSorted((one, other) => (one.value < other.value ? -1 : one.value > other.value ? 1 : 0))
-  const [countA, countB, count] = [a.values.length, b.values.length, all.length]
+  const countA = a.values.length
+  const countB = b.values.length
+  const count = all.length
   let ranks = 0
   let ties = 0
   for (let from = 0; from < count;) {

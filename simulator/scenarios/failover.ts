@@ -141,7 +141,8 @@ const INTERVENTIONS: Readonly<Record<string, Fault>> = {
     return desk.cluster.cutOff(host)
   },
   'folder and log restored'(host, desk) {
-    const [backup, heal] = [host.backup(), desk.cluster.cutOff(host)]
+    const backup = host.backup()
+    const heal = desk.cluster.cutOff(host)
     return () => {
       const saved = desk.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
       desk.cluster.world.after(desk.dice.pick(LASTS_MS), heal)
@@ -205,7 +206,8 @@ export const failover: Scenario = {
         repeat(gapsMs, run)
       })
     const strike = (faults: typeof FAULTS): void => {
-      const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(faults))]
+      const host = dice.pick(cluster.hosts)
+      const [name, fault] = dice.pick(Object.entries(faults))
       if (!host.running || host.pairing.isAsleep) return
       moment(name)
       world.record(`${host.terms.name}: ${name}`)

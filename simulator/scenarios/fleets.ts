@@ -49,7 +49,8 @@ export const fleets: Scenario = {
     const office = cluster.host('office-1')
     const stage = { cluster, dice, moment, office, fleet: new SimFleet(cluster, office, PROJECT) }
     const shops = names.map((name) => new FleetSite(name, cluster.hostsOf(name), QUOTA_MIB))
-    const [guests, disks] = [new Guests(cluster, undefined, () => true), new DataDisks()]
+    const guests = new Guests(cluster, undefined, () => true)
+    const disks = new DataDisks()
     const course = courseOf(stage, shops)
     let awaited: string | undefined = 'the mesh to form'
     const look = (): void => {

@@ -104,7 +104,9 @@ function moveOne(cluster: Cluster, dice: Random, moment: (name: string) => void)
   const destination = dice.pick(cluster.hosts.filter((host) => host !== source))
   const mode = dice.chance(COLD_SHARE) ? 'cold' : 'live'
   const terms = { name: vm, to: destination.terms.name, mode }
-  const [phase, name, awayMs] = [dice.pick(PHASES[mode]), dice.pick(NAMES), dice.pick(AWAY_MS)]
+  const phase = dice.pick(PHASES[mode])
+  const name = dice.pick(NAMES)
+  const awayMs = dice.pick(AWAY_MS)
   const isAtSource = dice.chance(0.5)
   cluster.ask<{ job: string }>(source, 'vm.move', terms, (outcome) => {
     if (!outcome.ok) return

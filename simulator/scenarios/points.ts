@@ -116,7 +116,8 @@ export const points: Scenario = {
       world.after(dice.within(gapMs), () => repeat(gapMs, run))
     }
     const strike = (): void => {
-      const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(FAULTS))]
+      const host = dice.pick(cluster.hosts)
+      const [name, fault] = dice.pick(Object.entries(FAULTS))
       if (!host.running) return
       moment(name)
       world.after(dice.pick(AWAY_MS), fault(host, cluster, dice))

@@ -243,7 +243,8 @@ class Play {
 
   #reaches(a: SimHost, b: SimHost): boolean {
     const { network } = this.#cluster
-    const [from, to] = [network.peer(a.terms.id), network.peer(b.terms.id)]
+    const from = network.peer(a.terms.id)
+    const to = network.peer(b.terms.id)
     return from !== undefined && to !== undefined && network.reaches(from.port, to.port)
   }
 

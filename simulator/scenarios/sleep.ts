@@ -90,7 +90,8 @@ export const sleep: Scenario = {
       }
       for (const host of hosts) if (host.power.isOff) type('peer.wake', host)
     })
-    let [off, sleeps] = [new Set<SimHost>(), 0]
+    let off = new Set<SimHost>()
+    let sleeps = 0
     return {
       counts: () => ({ sleeps }),
       check() {

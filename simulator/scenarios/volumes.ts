@@ -74,7 +74,8 @@ export const volumes: Scenario = {
     ]
     const images = baseImages(world.seed, { chunks: 64, dataChunks: 2 })
     const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images })
-    const [dice, stamps] = [world.random('volumes'), new VolumeStamps()]
+    const dice = world.random('volumes')
+    const stamps = new VolumeStamps()
     const desk = { cluster, dice, moment, stamps }
     for (const host of cluster.hosts)
       host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }

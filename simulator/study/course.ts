@@ -62,7 +62,8 @@ export function longestWithout(
   maxMs: number,
 ): { readonly tookMs: number | undefined; readonly longestMs: number } {
   const startMs = scene.world.nowMs
-  let [sinceMs, longestMs] = [startMs, 0]
+  let sinceMs = startMs
+  let longestMs = 0
   while (!isOver()) {
     if (scene.world.nowMs - startMs >= maxMs) return { tookMs: undefined, longestMs }
     scene.run(STEP_MS)

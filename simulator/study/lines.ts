@@ -42,11 +42,13 @@ function areasOf({ sites }: MeshPlan): SharedLine[] {
  */
 function byDistance({ sites, roundTripMs }: MeshPlan): SharedLine | undefined {
   const ms = (a: number, b: number): number => roundTripMs[a]?.[b] ?? 0
-  let [west, east] = [0, 1]
+  let west = 0
+  let east = 1
   for (let a = 0; a < sites.length; a++)
     for (let b = a + 1; b < sites.length; b++) if (ms(a, b) > ms(west, east)) [west, east] = [a, b]
   const inside = sites.flatMap(({ name }, at) => (ms(at, east) < ms(at, west) ? [name] : []))
-  const [one, other] = [sites[west]?.name, sites[east]?.name]
+  const one = sites[west]?.name
+  const other = sites[east]?.name
   return inside.length === 0
     ? undefined
     : { name: `the backbone between ${one} and ${other}`, sites: inside, alone: false }

@@ -36,7 +36,8 @@ export class Rollouts {
   /** Cuts off a tenth of the sites. Sites without a voter are chosen first, so that the remaining sites keep a majority. */
   cutOffTenth(): void {
     const { cluster, plan, world } = this.#scene
-    const [leader, dice] = [cluster.leader('mesh'), world.random('away')]
+    const leader = cluster.leader('mesh')
+    const dice = world.random('away')
     const voting = new Set(leader && cluster.voters('mesh', leader).map(({ terms }) => terms.site))
     const ranked = plan.sites.slice(1).map(({ name }) => ({ name, rank: dice() + Number(voting.has(name)) }))
     this.away = ranked

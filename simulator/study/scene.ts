@@ -174,7 +174,8 @@ export class Scene {
 
   #settle(): void {
     const startMs = this.world.nowMs
-    let [known, sinceMs] = ['', startMs]
+    let known = ''
+    let sinceMs = startMs
     while (this.world.nowMs < startMs + SETTLE_MS.max) {
       const leader = this.cluster.leader('mesh')
       const voters = leader && this.cluster.voters('mesh', leader).map(({ terms }) => terms.name)

@@ -31,7 +31,8 @@ function leaderAmong(scene: Scene, group: GroupName, hosts: readonly SimHost[]):
 
 function reaches({ cluster }: Scene, from: SimHost, to: string): boolean {
   if (from.terms.id === to) return true
-  const [here, there] = [from.peer, cluster.network.peer(to)]
+  const here = from.peer
+  const there = cluster.network.peer(to)
   return here !== undefined && there !== undefined && cluster.network.reaches(here.port, there.port)
 }
 

@@ -110,7 +110,8 @@ class Simulation {
     )
     for (const peer of [this.#source, ...this.#holders]) peer.here = peer.alive = true
     this.#peers = Array.from({ length: peers }, (_, at) => {
-      const [name, kind] = [nameOf(at), kindOf(setting, at)]
+      const name = nameOf(at)
+      const kind = kindOf(setting, at)
       const download = startDownload(this.#image(), all, this.#world.random(name), kind.joinMs, name)
       return this.#peer(name, kind, download, setting.sites === 0 ? name : `site${at % setting.sites}`)
     })

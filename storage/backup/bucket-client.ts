@@ -138,7 +138,8 @@ export class BucketClient {
         await limiters?.down.pass(part.length)
         timer.refresh()
       }
-      const [status, content] = [answer.statusCode ?? 500, Buffer.concat(parts)]
+      const status = answer.statusCode ?? 500
+      const content = Buffer.concat(parts)
       const why = status === 200 ? question.whyIncomplete?.(content) : undefined
       if (why !== undefined) throw new Error(why)
       this.#hasAnswered = true

@@ -30,7 +30,9 @@ type ReadChain = { readonly row: number; readonly blob: Blob; readonly chain: Ch
  * once.
  */
 export async function* readChains(reader: Reader, rows: Iterable<number>): AsyncGenerator<ReadChain[]> {
-  let [batch, blobs, bytes] = [new Map<number, Blob[]>(), new Map<string, Blob>(), 0]
+  let batch = new Map<number, Blob[]>()
+  let blobs = new Map<string, Blob>()
+  let bytes = 0
   for (const row of rows) {
     const links = linksOf(reader.index, row)
     batch.set(row, links)

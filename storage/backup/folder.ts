@@ -21,7 +21,8 @@ import {
 } from './objects.ts'
 
 /** Only the owner has access, because an unencrypted repository exposes the contents of guests' disks. */
-const [FILE_MODE, FOLDER_MODE] = [0o600, 0o700]
+const FILE_MODE = 0o600
+const FOLDER_MODE = 0o700
 
 export function folderObjects(root: string): Objects {
   const described = <T>(work: Promise<T>): Promise<T> =>

@@ -41,7 +41,9 @@ export async function writeIndex(
   { objects, sealer }: Repository,
   packs: readonly Pick<Pack, 'id' | 'table'>[],
 ): Promise<number> {
-  let [parts, bytes, written]: [Buffer[], number, number] = [[], 0, 0]
+  let parts: Buffer[] = []
+  let bytes: number = 0
+  let written: number = 0
   for (const [number, { id, table }] of packs.entries()) {
     if (table !== undefined)
       parts.push(Buffer.from(id, 'hex'), u32(table.length), table.subarray(0, table.length))

@@ -11,7 +11,7 @@ import type { Owner } from './locks.ts'
 import { isDamage, mapAtOnce } from './objects.ts'
 import { type Index, IndexCache, readIndex } from './pack-index.ts'
 import { packName, type Reader } from './packs.ts'
-import { Place } from './place.ts'
+import { RepositoryAccess } from './place.ts'
 import { type Drill, nameOf, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
 import { save } from './save.ts'
 import type { SilenceWatch } from './silence.ts'
@@ -40,7 +40,7 @@ export type PlaceWork = ReturnType<typeof placeWork>
  */
 export function placeWork(terms: PlaceTerms, local: LocalImages, silence: SilenceWatch, link: Link) {
   const { owner } = terms
-  const place = new Place(terms.place, terms.file, silence, link)
+  const place = new RepositoryAccess(terms.place, terms.file, silence, link)
   const indexCache = new IndexCache(new IndexFiles(terms.cacheFolder))
   const connect = async ({ count }: Task, writes = false): Promise<Repository> => ({
     ...(await place.connect(writes, count)),

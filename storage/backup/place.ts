@@ -27,7 +27,7 @@ type Known = {
   readonly isUsed: boolean
 }
 
-export class Place {
+export class RepositoryAccess {
   readonly #place: string
   readonly #file: string
   readonly #silence: SilenceWatch

@@ -18,7 +18,9 @@ export type Sealer = {
   open(label: string, sealed: Buffer): Buffer | undefined
 }
 
-const [KEY_BYTES, NONCE_BYTES, TAG_BYTES] = [32, 12, 16]
+const KEY_BYTES = 32
+const NONCE_BYTES = 12
+const TAG_BYTES = 16
 const PREFIX = 'godwit-key-'
 
 export const newKey = (): string => printKey(randomBytes(KEY_BYTES))

@@ -183,7 +183,8 @@ async function whyReplaced(folder: string, { boot, entries, first }: Page): Prom
   return withCore(pathOf(folder, before), async (core) => {
     const { length } = core
     if (length > link.length) {
-      const [lost, last] = [await entryAt(core, link.length), await entryAt(core, length - 1)]
+      const lost = await entryAt(core, link.length)
+      const last = await entryAt(core, length - 1)
       const lostMs = (last?.atMs ?? 0) - (lost?.atMs ?? 0)
       return lostMs > LOST_MS
         ? `${length - link.length} entries are gone, of which there is a copy`

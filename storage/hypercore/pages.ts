@@ -122,7 +122,8 @@ export async function addPage(core: Hypercore, { entries, first, tree }: Page): 
  * over 8, 4 and 1 entries.
  */
 function depthAt(index: number, length: number): number {
-  let [start, depth] = [0, Math.floor(Math.log2(length))]
+  let start = 0
+  let depth = Math.floor(Math.log2(length))
   for (; depth > 0; depth--) {
     const span = 2 ** depth
     if (start + span > length) continue

@@ -49,7 +49,8 @@ export function encodeListHead({ image, blocks, sum }: ListHead): Uint8Array {
 export function decodeListHead(encoded: Uint8Array): ListHead {
   const head = Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length)
   if (head.length !== LIST_HEAD_BYTES || head.readUInt32BE(0) !== MAGIC) return refuse('it is none')
-  const [version, width] = [head.readUInt8(4), head.readUInt8(5)]
+  const version = head.readUInt8(4)
+  const width = head.readUInt8(5)
   if (version !== VERSION || width !== FINGERPRINT_BYTES) return refuse(`its version is ${version}`)
   if (crc32(head.subarray(0, HEAD_SUM_AT)) !== head.readUInt32BE(HEAD_SUM_AT))
     return refuse('its head is damaged')

@@ -34,7 +34,8 @@ export const isSameAt = (one: Uint8Array, other: Uint8Array, at: number, bytes =
  * Buffers for copies of manifest pages, because a page of one image is valid only until a page of the other image is
  * read.
  */
-const [LEAVES, PART] = [Buffer.alloc(PART_BYTES), Buffer.alloc(PART_BYTES)]
+const LEAVES = Buffer.alloc(PART_BYTES)
+const PART = Buffer.alloc(PART_BYTES)
 
 /** Returns the non-zero chunks of a group that differ from those of `earlier`. Throws as `Hashes.part` does. */
 export function changedIn({ hashes }: Manifest, earlier: Manifest, group: number): number[] {

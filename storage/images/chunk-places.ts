@@ -29,7 +29,8 @@ export class ChunkPlaces {
   addHashes(hashes: Uint8Array, first: number): void {
     const words = new DataView(hashes.buffer, hashes.byteOffset, hashes.length)
     for (let at = 0; at < hashes.length; at += HASH_BYTES) {
-      const [one, two] = [words.getUint32(at), words.getUint32(at + 4)]
+      const one = words.getUint32(at)
+      const two = words.getUint32(at + 4)
       if (one !== 0 || two !== 0) this.#add(one, two, first + at / HASH_BYTES + 1)
     }
   }

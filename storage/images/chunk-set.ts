@@ -36,7 +36,8 @@ export class ChunkSet {
       index * this.#disk.chunkBytes < end;
       index++
     ) {
-      const [byte, bit] = [index >> 3, 1 << (index & 7)]
+      const byte = index >> 3
+      const bit = 1 << (index & 7)
       const bits = this.#bits[byte] ?? 0
       // Eight chunks are set at once where possible, because a server that reports no holes can send one extent of 16
       // TiB.

@@ -143,7 +143,8 @@ function textKind(text: string): FileKind {
 const CUT = 'its header is cut short'
 const MERGE = 'this makes one file of them: qemu-img convert -O qcow2 FILE NEW.qcow2'
 /** Incompatible features of qcow2: bit 1 is set by QEMU when it finds damage, bit 2 means that the data is elsewhere. */
-const [CORRUPT, EXTERNAL_DATA] = [1n << 1n, 1n << 2n]
+const CORRUPT = 1n << 1n
+const EXTERNAL_DATA = 1n << 2n
 
 function qcowKind(head: Buffer): FileKind {
   if (head.length < 48) return refuse(CUT)

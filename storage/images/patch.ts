@@ -41,7 +41,8 @@ export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefin
  * differ.
  */
 export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Array | undefined {
-  const [before, after] = [applied(chain), Buffer.from(content.buffer, content.byteOffset, content.length)]
+  const before = applied(chain)
+  const after = Buffer.from(content.buffer, content.byteOffset, content.length)
   try {
     if (before?.length !== after.length) return undefined
     const differs = (at: number, end: number): boolean => after.compare(before, at, end, at, end) !== 0
@@ -57,7 +58,8 @@ export function patchTo({ chain, id }: PatchBase, content: Uint8Array): Uint8Arr
  * change.
  */
 export function joinedPatches(patches: readonly Uint8Array[], chunkBytes: number): Uint8Array | undefined {
-  const [content, changed] = [Buffer.alloc(chunkBytes), new Set<number>()]
+  const content = Buffer.alloc(chunkBytes)
+  const changed = new Set<number>()
   if (!patches.every((frame) => applyPatch(frame, content, (at) => changed.add(at)))) return undefined
   return patchOf(content, (at) => changed.has(at), chunkBytes / 2)
 }
@@ -75,7 +77,7 @@ function patchOf(
 ): Uint8Array | undefined {
   const bits = Buffer.alloc(bitsBytes(content))
   const blocks: Buffer[] = []
-  for (let [block, at] = [0, 0]; at < content.length; block++, at += BLOCK_BYTES) {
+  for (let block = 0, at = 0; at < content.length; block++, at += BLOCK_BYTES) {
     const end = Math.min(at + BLOCK_BYTES, content.length)
     if (!has(at, end)) continue
     bits[block >> 3] = (bits[block >> 3] as number) | (1 << (block & 7))
@@ -122,7 +124,7 @@ export function applyPatch(frame: Uint8Array, content: Buffer, onBlock?: (at: nu
   const patch = unpacked(frame, 4 * BLOCK_BYTES)
   if (patch === undefined) return false
   let from = bitsBytes(content)
-  for (let [block, at] = [0, 0]; at < content.length && from < patch.length; block++, at += BLOCK_BYTES) {
+  for (let block = 0, at = 0; at < content.length && from < patch.length; block++, at += BLOCK_BYTES) {
     if ((((patch[block >> 3] as number) >> (block & 7)) & 1) === 0) continue
     from += patch.copy(content, at, from, from + BLOCK_BYTES)
     onBlock?.(at)

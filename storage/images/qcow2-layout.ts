@@ -15,7 +15,8 @@ const REFCOUNT_BYTES = 2
 const ENTRY_BYTES = 8
 /** The qcow2 flag for a cluster with a refcount of 1, which may be written in place. */
 const COPIED = 1n << 63n
-const [CLUSTER_BITS_MIN, CLUSTER_BITS_MAX] = [9, 21]
+const CLUSTER_BITS_MIN = 9
+const CLUSTER_BITS_MAX = 21
 
 /** Yields all metadata that precedes the chunks, a cluster or a table at a time. Throws as `Hashes.part` does. */
 export async function* qcow2Tables(manifest: Manifest): AsyncGenerator<Uint8Array> {
@@ -30,7 +31,8 @@ export async function* qcow2Tables(manifest: Manifest): AsyncGenerator<Uint8Arra
   const tables = await tablesOf(manifest, tableChunks)
   const withoutRefcounts = 1 + clustersFor(l1.length) + tables.length + manifest.hashes.runs.content
   // The refcount structures also count their own clusters, so their size is found by iteration.
-  let [blocks, refcountClusters] = [0, 0]
+  let blocks = 0
+  let refcountClusters = 0
   for (let clusters = 0; clusters < withoutRefcounts + blocks + refcountClusters;) {
     clusters = withoutRefcounts + blocks + refcountClusters
     blocks = clustersFor(clusters * REFCOUNT_BYTES)

@@ -27,7 +27,9 @@ export function rawBlocks(frame: Uint8Array, chunkBytes: number): Uint8Array[] |
   let content = 0
   for (let at = head.length; at + 3 <= bytes.length;) {
     const block = bytes.readUIntLE(at, 3)
-    const [isLast, type, length] = [(block & 1) === 1, (block >> 1) & 3, block >> 3]
+    const isLast = (block & 1) === 1
+    const type = (block >> 1) & 3
+    const length = block >> 3
     at += 3
     if (type !== 0 || length > blockMax || at + length > bytes.length) return undefined
     blocks.push(frame.subarray(at, at + length))

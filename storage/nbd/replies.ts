@@ -161,7 +161,8 @@ function addPiece(at: string, { request, covered }: Pending, offset: bigint, len
   const room = request.kind === 'read' ? request.into.length : 0
   if (length === 0 || offset < 0n || offset + BigInt(length) > BigInt(room))
     throw nbdFault(at, 'content outside of the request')
-  const [start, end] = [Number(offset), Number(offset) + length]
+  const start = Number(offset)
+  const end = Number(offset) + length
   // The search starts at the last range, because servers send pieces in order.
   let after = covered.length
   while (after > 0 && (covered[after - 1] as { start: number }).start >= end) after--

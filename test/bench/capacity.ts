@@ -7,7 +7,8 @@ import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 import { type Habit, HABIT_HOURS, habitsOf } from '../../node/observation/history/vm-habits.ts'
 
-const [HOUR, WEEK] = [12, 7 * 288]
+const HOUR = 12
+const WEEK = 7 * 288
 const mean = (values: number[]): number => values.reduce((sum, each) => sum + each, 0) / values.length
 const shareAbove = (cores: number[], bound: number): number => mean(cores.map((each) => Number(each > bound)))
 

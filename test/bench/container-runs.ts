@@ -51,10 +51,8 @@ export async function runRows(source: string, rounds: number): Promise<Row[]> {
       const own = await godwit('vm exec app -- sh -ec', `cd /data; ${WRITES}`)
       return secondsOfDd(await onLoopFile(mesh.folder)) / secondsOfDd(own.out)
     })
-    const [time, memory] = [
-      { metric: 'to the first command', unit: 's', better: 'lower' },
-      { metric: 'beyond its program', unit: 'MiB', better: 'lower' },
-    ] as const
+    const time = { metric: 'to the first command', unit: 's', better: 'lower' } as const
+    const memory = { metric: 'beyond its program', unit: 'MiB', better: 'lower' } as const
     return [
       row({ case: 'start', ...time, value: start, must: 1, aim: 0.4 }),
       row({
@@ -108,7 +106,8 @@ async function podmanStart(folder: string, rounds: number): Promise<number> {
   const host = spawn('bash', [join(import.meta.dirname, '../lab/runtime-host.sh'), 'podman', folder], {
     stdio: ['pipe', 'pipe', 'ignore'],
   })
-  const [inside, ended] = [join(folder, 'inside'), once(host, 'close')]
+  const inside = join(folder, 'inside')
+  const ended = once(host, 'close')
   try {
     await Promise.race([once(host.stdout, 'data'), ended])
     await exec(inside, ['podman', 'create', '--name=app', 'localhost/tiny', 'sh', '-c', 'echo started'])

@@ -48,7 +48,8 @@ export const containers: Bench = async (options) => {
 async function byteRows(lab: Lab, mesh: Mesh, archive: string, { print }: Options): Promise<Row[]> {
   const peerAt = (site: string): Promise<Peer> =>
     mesh.peer(site, site, { prefix: lab.exec(site, site), address: lab.address(site, site) })
-  const [harbour, hill] = [await peerAt('harbour'), await peerAt('hill')]
+  const harbour = await peerAt('harbour')
+  const hill = await peerAt('hill')
   await mesh.form(harbour, hill)
   const wireBytes = async (): Promise<number> =>
     Object.values(await lab.stats()).reduce((sum, { out }) => sum + out.bytes, 0)

@@ -51,7 +51,8 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
 
   write: ({ print, quick }) =>
     inSite('commits', async (site) => {
-      const [alone, paired]: [number[], number[]] = [[], []]
+      const alone: number[] = []
+      const paired: number[] = []
       // Until each block is allocated.
       await site.counted(COMMITS_STEPS)
       for (let round = 0; round < (quick ? 1 : 3); round++) {
@@ -64,7 +65,8 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
         await site.type(host, `vm protect ${VM} --off`)
         await until('the copy to end', async () => (await site.view(host))?.copy === undefined)
       }
-      const [without, withCopy] = [quantile(alone, 0.5), quantile(paired, 0.5)]
+      const without = quantile(alone, 0.5)
+      const withCopy = quantile(paired, 0.5)
       return [
         lower('write', 'flushed 4 KiB over that without a copy', withCopy / without, 'x', {
           must: 4,

@@ -138,7 +138,8 @@ async function writeAt(
   partBytes: number,
 ): Promise<number> {
   for (let at = 0; at < content.length && position < mib * MIB;) {
-    const [part, inPart] = [Math.floor(position / partBytes), position % partBytes]
+    const part = Math.floor(position / partBytes)
+    const inPart = position % partBytes
     const length = Math.min(content.length - at, partBytes - inPart)
     await disk.write(content, at, length, part * partBytes * SPARSE + inPart)
     at += length

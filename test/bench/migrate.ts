@@ -134,7 +134,8 @@ async function measure(
   const { name, rates } = subject
   const guest = await subject.guest(folder)
   const sites = rates.map((rate) => `hill${rate}`)
-  const [stockLab, ourLab] = [await labOf(['origin', 'hill']), await labOf(['origin', ...sites])]
+  const stockLab = await labOf(['origin', 'hill'])
+  const ourLab = await labOf(['origin', ...sites])
   const ours = await Ours.open(ourLab, ['origin', ...sites])
   try {
     const vm = await ours.create('guest', guest, sites)

@@ -70,10 +70,8 @@ const CASES: Readonly<Record<string, (mib: number, options: Options) => Promise<
     await hosts.type('vm protect web --replica heron --rpo 30s')
     await hosts.replicated()
     for (const name of ['quay', 'heron']) await hosts.atRest(name)
-    const [pages, before] = [
-      Math.min(PAGES, 4 * mib),
-      ['quay', 'heron'].map((name) => hosts.bytesOn(name, 'chunks')),
-    ]
+    const pages = Math.min(PAGES, 4 * mib)
+    const before = ['quay', 'heron'].map((name) => hosts.bytesOn(name, 'chunks'))
     const sent = await hosts.sentTo('heron', async () => {
       await hosts.scatter(pages)
       await hosts.replicated()

@@ -88,7 +88,8 @@ async function once(keys: FrameKeys, frames: readonly Frame[]): Promise<{ writte
 }
 
 async function timed(run: () => Promise<void>): Promise<Took> {
-  const [startedMs, before] = [performance.now(), process.cpuUsage()]
+  const startedMs = performance.now()
+  const before = process.cpuUsage()
   await run()
   const { user, system } = process.cpuUsage(before)
   return { ms: performance.now() - startedMs, cpuMs: (user + system) / 1_000 }

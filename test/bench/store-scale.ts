@@ -101,7 +101,8 @@ async function fill(folder: string, chunks: number, print: (line: string) => voi
   await mkdir(join(folder, 'segments'), { recursive: true })
   const some: ChunkId[] = []
   const every = Math.max(1, Math.floor(chunks / LOOKUPS))
-  let [segment, offset] = [1, 0]
+  let segment = 1
+  let offset = 0
   for (let at = 0; at < chunks;) {
     const places = new Map<ChunkId, ChunkLocation>()
     const ids = randomFillSync(Buffer.alloc(BATCH * 32))

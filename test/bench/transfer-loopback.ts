@@ -130,7 +130,8 @@ function rowsOf(results: ReadonlyMap<Method, Figures | Error>, mib: number): Row
   ] as const
   for (const [metric, of, to, goal] of ratios) {
     if (!results.has(of) || !results.has(to)) continue
-    const [ours, theirs] = [get(of), get(to)]
+    const ours = get(of)
+    const theirs = get(to)
     const value = ours && theirs ? ours.mibPerS / theirs.mibPerS : null
     rows.push(
       row({
@@ -167,7 +168,8 @@ async function copy(
   }
   try {
     print(`${method}: seeding`)
-    const [seederKey, leecherKey] = [newPrivateKey(), newPrivateKey()]
+    const seederKey = newPrivateKey()
+    const leecherKey = newPrivateKey()
     const seeder = start('seed', file, folders[0], hex(seederKey), peerIdOf(leecherKey), how)
     const hello = await seeder.next(TIMEOUT_MS)
     const leecher = start(

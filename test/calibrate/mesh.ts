@@ -59,7 +59,8 @@ async function measure(subject: Subject, { writes, kills, idleMs }: Sizes): Prom
     await subject.pause(WARM_UP_MS)
   }
   await subject.pause(SETTLE_MS)
-  const [before, startedMs] = [await subject.bytes(), subject.nowMs()]
+  const before = await subject.bytes()
+  const startedMs = subject.nowMs()
   await subject.pause(idleMs)
   const idleBytesPerSecond = (1_000 * ((await subject.bytes()) - before)) / (subject.nowMs() - startedMs)
 

@@ -36,10 +36,12 @@ export function gossips({ world, ports, bytes, run }: Subject<Broadcast>): Heard
       return 'accept'
     })
   run(world.nowMs + SETTLE_MS)
-  const [quiet, quietMs] = [bytes(), world.nowMs]
+  const quiet = bytes()
+  const quietMs = world.nowMs
   run(quietMs + IDLE_MS)
   const idleBytes = (bytes() - quiet) / IDLE_MS
-  const [before, startMs] = [bytes(), world.nowMs]
+  const before = bytes()
+  const startMs = world.nowMs
   for (let n = 0; n < MESSAGES; n++) {
     world.after(n * 500, () => {
       const frame = new Uint8Array(FRAME_BYTES)

@@ -130,10 +130,12 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const [captured] = (await host.capture()) as [CapturedDisk]
     t.true(captured.overlayBytes > fresh.overlayBytes)
     t.not(captured.image, image)
-    const [base, next] = [await host.manifest(image), await host.manifest(captured.image)]
+    const base = await host.manifest(image)
+    const next = await host.manifest(captured.image)
     t.is(captured.newBytes, base.chunkBytes)
     t.is(next.bytes, base.bytes)
-    const [before, after] = [hashes(base), hashes(next)]
+    const before = hashes(base)
+    const after = hashes(next)
     t.is(after.slice(0, 64), before.slice(0, 64))
     t.not(after.slice(64, 128), before.slice(64, 128))
     t.is(after.slice(128), before.slice(128))

@@ -128,7 +128,8 @@ export function contract(
     t: ExecutionContext,
   ): Promise<{ source: Host; destination: Host; pair: OpenedPair }> => {
     const pair = await open(t)
-    const [source, destination] = [new Host(pair, pair.source), new Host(pair, pair.destination)]
+    const source = new Host(pair, pair.source)
+    const destination = new Host(pair, pair.destination)
     await source.counts(3)
     return { source, destination, pair }
   }
@@ -255,7 +256,8 @@ export function contract(
     const { vm } = before.source.machine
     valueOf(await before.destination.receive(before.source, 'one'))
     valueOf(await before.source.send(before.destination, 'one'))
-    const [source, destination] = [await before.source.restart(), await before.destination.restart()]
+    const source = await before.source.restart()
+    const destination = await before.destination.restart()
     t.like(await source.inspect(), [{ vm, state: 'held' }])
     t.like(await destination.inspect(), [{ vm, state: 'held', arrived: 'one' }])
     await destination.kill()

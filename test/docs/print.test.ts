@@ -12,7 +12,8 @@ const root = join(import.meta.dirname, '../..')
 
 for (const [path, page] of Object.entries(PAGES)) {
   test(`${path} is as the tables print it (else: npm run docs)`, (t) => {
-    const [there, wanted] = [readFileSync(join(root, path), 'utf8').split('\n'), page().split('\n')]
+    const there = readFileSync(join(root, path), 'utf8').split('\n')
+    const wanted = page().split('\n')
     const differs = wanted.findIndex((line, at) => line !== there[at])
     t.is(there[differs], wanted[differs], `line ${differs + 1}`)
     t.is(there.length, wanted.length)

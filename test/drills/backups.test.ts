@@ -73,7 +73,8 @@ test.serial(
       AWS_ACCESS_KEY_ID: accessKeyId,
       AWS_SECRET_ACCESS_KEY: secretAccessKey,
     }
-    const [usb, bucket] = [join(mesh.folder, 'usb'), 's3://acme/vms']
+    const usb = join(mesh.folder, 'usb')
+    const bucket = 's3://acme/vms'
     const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
     const heron = await mesh.peer('heron', 'hill', { driver: 'tcg' })
     await mesh.form(crane, heron)
@@ -94,7 +95,8 @@ test.serial(
     t.regex(refused.err, /answers 403/)
     t.regex((await typed(heron, 'vm backup web --to s3://none/vms', env)).err, /no bucket none/)
     const keys = [keyIn(first), keyIn(must(await typed(heron, `vm backup web --to ${bucket}`, env)))]
-    const [usbKey, bucketKey] = [join(mesh.folder, 'usb.key'), join(mesh.folder, 'bucket.key')]
+    const usbKey = join(mesh.folder, 'usb.key')
+    const bucketKey = join(mesh.folder, 'bucket.key')
     writeFileSync(usbKey, `\uFEFF${keys[0]}\r\n`, 'utf16le')
     writeFileSync(bucketKey, keys[1] ?? '')
     t.is(keyIn(must(await typed(heron, `vm backup web --to ${bucket}`))), '')
@@ -142,7 +144,8 @@ test.serial(
     await mesh.up(crane)
     await until('it to be deleted', async () => (await drills()).every(({ state }) => state !== 'running'))
     t.notRegex(must(await typed(crane, 'vm list')).out, /drill/)
-    const [moved, count] = [new Date().toISOString(), newest(heron, id)]
+    const moved = new Date().toISOString()
+    const count = newest(heron, id)
     await until('a backup after the move', async () =>
       (await listed(crane, usb)).some(({ at }) => at > moved),
     )

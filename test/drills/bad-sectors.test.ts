@@ -33,7 +33,8 @@ const BLOCK = 4 * KIB
 const FIRST = noise(6 * MIB, 1)
 /** Merges begin at 2 MiB, and a base with less data than that is a small one. */
 const mergeSizes = mergeSizesOf(2, 1)
-const [VM, OTHER] = [vmNumber(1), vmNumber(2)]
+const VM = vmNumber(1)
+const OTHER = vmNumber(2)
 /** In the middle of a chunk, so that a read of the chunk returns the bytes before it without an error. */
 const BAD = MIB + 8 * BLOCK
 const LOST = [{ start: BAD, length: BLOCK }]
@@ -47,7 +48,8 @@ async function setUp(t: ExecutionContext, first = FIRST) {
   t.timeout(300_000)
   const folder = mkdtempSync(join(tmpdir(), 'godwit-sectors-'))
   const run = (line: string): void => void execFileSync('sh', ['-c', line], { cwd: folder, stdio: 'pipe' })
-  const [hostFolder, scratch] = [join(folder, 'disk', 'host'), join(folder, 'scratch')]
+  const hostFolder = join(folder, 'disk', 'host')
+  const scratch = join(folder, 'scratch')
   run(
     'mkdir disk && truncate -s 256M disk.img && mkfs.btrfs -q -m single disk.img && mount -o loop disk.img disk',
   )
@@ -65,7 +67,8 @@ async function setUp(t: ExecutionContext, first = FIRST) {
   await host.holdBases()
 
   const change = (path: string, bytes: Buffer, isWanted = (_at: number): boolean => true): void => {
-    const [content, file] = [readFileSync(path), openSync(path, 'r+')]
+    const content = readFileSync(path)
+    const file = openSync(path, 'r+')
     t.true(content.includes(bytes))
     for (let at = content.indexOf(bytes); at >= 0; at = content.indexOf(bytes, at + 1))
       if (isWanted(at)) writeSync(file, 'rot', at)
@@ -99,7 +102,8 @@ async function setUp(t: ExecutionContext, first = FIRST) {
     },
     /** Checks an export that skips damaged blocks. */
     exportsAs: async (point: string, content: Buffer, lost: readonly Extent[]): Promise<void> => {
-      const [skipped, path] = [[] as Extent[], join(folder, 'export.raw')]
+      const skipped = [] as Extent[]
+      const path = join(folder, 'export.raw')
       const manifest = await toPromise<Manifest>((done) => host.manifests.get(point, done))
       const to = { path, format: 'raw', onSkipped: (extent: Extent) => void skipped.push(extent) } as const
       await toPromise((done) => files().export(manifest, to, () => {}, done))

@@ -16,7 +16,8 @@ longSerial('an overload is recommended against, and then mended', async (t) => {
   useQemu10()
   const quay = await mesh.peer('quay', 'harbour', { cpus: 1, driver: 'tcg', memoryMiB: 2_048 })
   const heron = await mesh.peer('heron', 'harbour', { cpus: 8, driver: 'tcg', memoryMiB: 2_048 })
-  const [opinion, disk] = [join(mesh.folder, 'opinion.json'), join(mesh.folder, 'disk.raw')]
+  const opinion = join(mesh.folder, 'opinion.json')
+  const disk = join(mesh.folder, 'disk.raw')
   writeFileSync(opinion, '{"vetoes": [{"host": "heron", "vm": "idle", "why": "no licence"}]}')
   for (const { config } of [quay, heron])
     appendFileSync(config, `placement: { command: [cat, ${opinion}] }\n`)

@@ -51,7 +51,8 @@ test.serial('a box joins with the token on a volume labelled GODWIT', async (t) 
   const { mesh, shows, type } = open(t)
   const office = await mesh.peer('office', 'office')
   await mesh.form(office)
-  const [stick, dev] = [join(mesh.folder, 'stick'), join(mesh.folder, 'dev')]
+  const stick = join(mesh.folder, 'stick')
+  const dev = join(mesh.folder, 'dev')
   for (const folder of [stick, dev]) mkdirSync(folder)
   writeFileSync(join(stick, 'TOKEN.TXT'), await type(office, 'token create --site aalst'))
   execFileSync('mkfs.ext4', ['-q', '-L', 'GODWIT', '-d', stick, `${stick}.raw`, '4M'])
@@ -70,7 +71,8 @@ test.serial(
   'a box under systemd takes its token from a USB stick with FAT that is plugged in later',
   async (t) => {
     const { mesh, type } = open(t)
-    const [office, host] = [await mesh.peer('office', 'office'), new EmulatedHost()]
+    const office = await mesh.peer('office', 'office')
+    const host = new EmulatedHost()
     t.teardown(() => host.close())
     await mesh.form(office)
     writeFileSync(join(host.folder, 'token'), await type(office, 'token create --site aalst -q'))
@@ -133,10 +135,8 @@ test.serial(
       request.on('data', (part) => (alerts += part)).on('end', () => response.end()),
     )
     const ups = await startUps(t, join(mesh.folder, 'nut'))
-    const [box, office] = [
-      await mesh.peer('box', 'shop', { driver: 'tcg' }),
-      await mesh.peer('office', 'office'),
-    ]
+    const box = await mesh.peer('box', 'shop', { driver: 'tcg' })
+    const office = await mesh.peer('office', 'office')
     const webhook = `http://127.0.0.1:${await listening(t, hook)}/`
     appendFileSync(
       box.config,
@@ -165,10 +165,8 @@ test.serial(
   'a bundle of another host has a profile and no secret, and one of a dead peer says what is missing',
   async (t) => {
     const { mesh, type } = open(t)
-    const [box, office] = [
-      await mesh.peer('box', 'shop', { driver: 'tcg' }),
-      await mesh.peer('office', 'office'),
-    ]
+    const box = await mesh.peer('box', 'shop', { driver: 'tcg' })
+    const office = await mesh.peer('office', 'office')
     const settings = [
       "alerts: { webhook: 'http://127.0.0.1:1/PLANTED', command: [/bin/true, PLANTED] }",
       'hostChecks: { raid: [/bin/true, --password, PLANTED] }',

@@ -27,7 +27,8 @@ test('disks change at the next start and at once, move live, and come back from 
     writeFileSync(join(mesh.folder, name), content)
     return join(mesh.folder, name)
   }
-  const [one, two] = [Buffer.alloc(MIB, 'one'), Buffer.alloc(2 * MIB, 'two')]
+  const one = Buffer.alloc(MIB, 'one')
+  const two = Buffer.alloc(2 * MIB, 'two')
   await typed(`image import one ${file('one.raw', one)} --format raw`)
   await typed(`image import two ${file('two.raw', two)} --format raw`)
   let exports = 0
@@ -48,7 +49,8 @@ test('disks change at the next start and at once, move live, and come back from 
   const { id } = itemOf<{ id: string }>(must(await run(`vm create web ${flags}`)))
   await counted(spar, id, 1)
   const movesLive = async (from: Peer, to: Peer): Promise<void> => {
-    const [count, boots] = [newest(from, id), printed(from, id).filter(({ kind }) => kind === 'boot').length]
+    const count = newest(from, id)
+    const boots = printed(from, id).filter(({ kind }) => kind === 'boot').length
     t.regex(await typed(`vm move web --to ${to.name} --mode live`), /live/)
     await counted(to, id, count + 5)
     t.true(printed(to, id).filter(({ kind }) => kind === 'boot').length <= boots)
@@ -82,7 +84,8 @@ test('disks change at the next start and at once, move live, and come back from 
   t.regex(late.err, /has changed since it was read/)
   await typed('vm restart web --kill')
 
-  const [folder, again] = [join(mesh.folder, 'web'), join(mesh.folder, 'again')]
+  const folder = join(mesh.folder, 'web')
+  const again = join(mesh.folder, 'again')
   mkdirSync(folder)
   await typed(`vm export web ${folder}`)
   t.regex((await run(`vm import ${folder}`)).err, /web/)
@@ -90,7 +93,8 @@ test('disks change at the next start and at once, move live, and come back from 
   await typed(`vm export twin ${again}`)
   t.deepEqual(readdirSync(again), readdirSync(folder))
   for (const name of readdirSync(folder)) {
-    const [a, b] = [join(folder, name), join(again, name)]
+    const a = join(folder, name)
+    const b = join(again, name)
     if (name.endsWith('.qcow2')) execFileSync('qemu-img', ['compare', a, b])
     else t.is(readFileSync(b, 'latin1'), readFileSync(a, 'latin1').replace('name: web', 'name: twin'))
   }

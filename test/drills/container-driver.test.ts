@@ -39,7 +39,8 @@ while :; do
 done`
 
 const folder = mkdtempSync(join(tmpdir(), 'godwit-runc-'))
-const [tree, outside] = [join(folder, 'tree'), join(folder, 'outside')]
+const tree = join(folder, 'tree')
+const outside = join(folder, 'outside')
 
 test.before(() => {
   useOwnGroups()
@@ -96,10 +97,8 @@ contract('runc', async (t) => opened(await hostOf(t)))
 
 test.serial('a container has ids of its own, a filter, few capabilities and limits', async (t) => {
   const host = await hostOf(t)
-  const [one, other] = [
-    await host.machine({}),
-    await host.machine({ container: { user: '1000:50', env: { A: '"hostID":-1 %41\né' } } }),
-  ]
+  const one = await host.machine({})
+  const other = await host.machine({ container: { user: '1000:50', env: { A: '"hostID":-1 %41\né' } } })
   for (const each of [one, other]) await host.start(each)
   const map = await host.sh(one, 'cat /proc/1/uid_map')
   t.regex(map, /^0 +1\d{9} +262144$/)
@@ -263,7 +262,8 @@ test.serial(
       const { pid, vm } = await host.start(machine)
       t.is(await host.sh(machine, 'echo >>/lines; sync /lines /; wc -l </lines'), String(which + 1))
       const sequence = `/sys/block/${basename(readlinkSync(`/proc/${pid}/root${HOME}/device1`))}/diskseq`
-      const [all, attached] = [host.processes(vm), textOf(sequence)]
+      const all = host.processes(vm)
+      const attached = textOf(sequence)
       if (which === 1) await toPromise<void>((done) => host.driver().guests.pause(vm, done))
       await host.driver().close()
       kill(host, vm, which)
@@ -287,7 +287,8 @@ test.serial('it starts again after the store has dropped its image', async (t) =
 })
 
 test.serial('a second data folder does not start the same container', async (t) => {
-  const [host, other] = [await hostOf(t), await hostOf(t)]
+  const host = await hostOf(t)
+  const other = await hostOf(t)
   const machine = await host.machine({})
   await host.start(machine)
   await toPromise((done) => other.disks.prepare(machine.vm, other.sources, done))

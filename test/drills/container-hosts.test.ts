@@ -38,7 +38,8 @@ const reaches = (vm: string, other: string): Promise<void> =>
 test.before(async () => {
   useOwnGroups()
   sites = await openSites({ hosts: { hill: [] }, forms: false })
-  const [tower, quay] = [sites.peer('tower'), sites.peer('quay')]
+  const tower = sites.peer('tower')
+  const quay = sites.peer('quay')
   await sites
     .machine('tower')
     .spawn(...allowingBridges(sites.mesh), 'true')

@@ -13,7 +13,9 @@ import { LOGIN, openRegistry } from '../lab/registry.ts'
 import { CERTIFICATE, httpProxy, listening, webServer } from '../protocols/web/servers.ts'
 
 const mesh = new Mesh()
-let [quay, crane, mast] = [] as unknown as [Peer, Peer, Peer]
+let quay: Peer
+let crane: Peer
+let mast: Peer
 let app: ImageView
 
 const at = (name: string): string => join(mesh.folder, name)

@@ -111,7 +111,8 @@ test.serial('it is updated', async (t) => {
 
 test.serial('its snapshot has every row that was acknowledged before', async (t) => {
   t.timeout(TEST_MS)
-  const [before, { connections }] = [[...writer.acknowledged], writer]
+  const before = [...writer.acknowledged]
+  const { connections } = writer
   await typed('vm snapshot create db noon')
   await typed('vm restore db --point noon --as past')
   let rows: number[] = []

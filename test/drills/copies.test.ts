@@ -34,7 +34,8 @@ test('a guest outlives the faults of its copy, which catches up and is equal in 
   await inSync()
 
   for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
-    const [before, beganMs] = [await daemon(), performance.now()]
+    const before = await daemon()
+    const beganMs = performance.now()
     if (before === undefined) return t.fail('the copy has no daemon')
     await signalProcess(before, signal)
     await counted(host, id, newest(host, id) + 2)

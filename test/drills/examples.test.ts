@@ -134,7 +134,8 @@ test('the commands of the unit apply what git has pulled', async (t) => {
 
 test('oauth2-proxy shows the page after a login with OpenID Connect, to one domain only', async (t) => {
   const [issuerPort, port] = await freePorts(2)
-  const [issuer, front] = [`http://127.0.0.1:${issuerPort}`, `http://localhost:${port}`]
+  const issuer = `http://127.0.0.1:${issuerPort}`
+  const front = `http://localhost:${port}`
   const provider = new Provider(issuer, {
     clients: [{ client_id: 'godwit', client_secret: 'secret', redirect_uris: [`${front}/oauth2/callback`] }],
     claims: { email: ['email', 'email_verified'] },

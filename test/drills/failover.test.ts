@@ -59,7 +59,8 @@ test.serial('a standby whose peer is killed takes writes meanwhile', async (t) =
 })
 
 test.serial('a host that loses power loses its VM and no write, and returns as the standby', async (t) => {
-  const [lost, { keeper }] = [host, await processesOn(host)]
+  const lost = host
+  const { keeper } = await processesOn(host)
   const sinceMs = performance.now()
   await Promise.all([signalProcess(keeper, 'SIGKILL'), mesh.kill(lost)])
   const count = await takenOver()
@@ -72,7 +73,8 @@ test.serial('a host that loses power loses its VM and no write, and returns as t
 test.serial(
   'the guest of a peer that hangs is frozen before it is taken, and ends when that peer goes on',
   async (t) => {
-    const [hung, { guest }] = [host, await processesOn(host)]
+    const hung = host
+    const { guest } = await processesOn(host)
     const sinceMs = performance.now()
     hung.process?.kill('SIGSTOP')
     t.true(await poll(LEASE_MS + LATE_MS, () => isStopped(guest)))

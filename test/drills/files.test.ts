@@ -34,11 +34,9 @@ function open(t: ExecutionContext) {
 
 test.serial('the examples work as they stand', async (t) => {
   const { mesh, type, write } = open(t)
-  const [quay, heron, mast] = [
-    await mesh.peer('quay', 'harbour', HOST),
-    await mesh.peer('heron', 'harbour', HOST),
-    await mesh.peer('mast', 'hill', HOST),
-  ]
+  const quay = await mesh.peer('quay', 'harbour', HOST)
+  const heron = await mesh.peer('heron', 'harbour', HOST)
+  const mast = await mesh.peer('mast', 'hill', HOST)
   await mesh.form(quay, heron, mast)
   await importGuest(mesh, quay, 'debian-12')
   for (const peer of [heron, mast])

@@ -12,10 +12,12 @@ import { Browser } from './browser.ts'
 import { Ui } from './ui.ts'
 
 const LIMIT_MS = 30 * 60_000
-const [CONSOLE, KEYS] = ['.xterm-rows', '.xterm textarea']
+const CONSOLE = '.xterm-rows'
+const KEYS = '.xterm textarea'
 useQemu10()
 
-const [mesh, mirror] = [new Mesh(), new Mirror()]
+const mesh = new Mesh()
+const mirror = new Mirror()
 const env = { GODWIT_CATALOG: join(mesh.folder, 'catalog.yaml') }
 let quay: Peer
 let ui: Ui

@@ -46,14 +46,16 @@ test('a system disk is replaced and comes back, across a live move, a kill, a re
       async () => !(await typed('fleet history till')).includes('candidate'),
     )
   }
-  let [exports, count] = [0, 0]
+  let exports = 0
+  let count = 0
   const host = async () => ((await vmNamed(mesh, spar, 'till'))?.host === 'crane' ? crane : spar)
   const has = async (image: string): Promise<void> => {
     const folder = join(mesh.folder, `export${exports++}`)
     await typed(`vm export till ${folder} --format raw`)
     t.is(readFileSync(join(folder, 'disk1.raw')).toString('latin1', 0, 3), image)
     t.regex(await typed('vm show till --user-data'), new RegExp(`hostname: "?${image}`))
-    const [peer, { id = '' } = {}] = [await host(), await vmNamed(mesh, spar, 'till')]
+    const peer = await host()
+    const { id = '' } = (await vmNamed(mesh, spar, 'till')) ?? {}
     t.true(count === 0 || newest(peer, id) >= count, 'its data disk has stayed')
     count = await counted(peer, id, count + 50)
   }

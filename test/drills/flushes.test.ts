@@ -67,7 +67,8 @@ for (const system of ['ext4', 'xfs'] as const)
 test.serial(
   'a block has its old or its new content after a power cut in the middle of a flush',
   async (t) => {
-    const [old, fresh] = [17, 34]
+    const old = 17
+    const fresh = 34
     const { device, folder, host, image } = await hostOn(t, 'ext4', Buffer.alloc(4 * MIB, old))
     const path = await host.prepare(VM, image)
     run('sync', '-f', folder)

@@ -20,7 +20,8 @@ withLink(
     t.teardown(() => mesh.close())
     const peer = (site: string, name: string): Promise<Peer> =>
       mesh.peer(name, site, { driver: 'tcg', address: lab.address(site, name), prefix: lab.exec(site, name) })
-    const [quay, mast] = [await peer('harbour', 'quay'), await peer('hill', 'mast')]
+    const quay = await peer('harbour', 'quay')
+    const mast = await peer('hill', 'mast')
     await mesh.form(quay, mast)
     await importGuest(mesh, mast, 'guest')
     await createGuest(mesh, mast, 'web', 'guest')

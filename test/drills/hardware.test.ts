@@ -67,9 +67,11 @@ function pathWithout(t: ExecutionContext, lacking: RegExp): string {
 
 test.serial('Secure Boot refuses an unsigned loader, and can be turned off and on', async (t) => {
   const { host, mesh, refusal, type } = stage(t)
-  const [a, bare] = [await host('a', 'shop'), await host('bare', 'shop', { path: pathWithout(t, /^swtpm$/) })]
+  const a = await host('a', 'shop')
+  const bare = await host('bare', 'shop', { path: pathWithout(t, /^swtpm$/) })
   await mesh.form(a, bare)
-  const [file, guest] = [join(mesh.folder, 'tiny.raw'), new UefiLinux(mesh, 'tiny')]
+  const file = join(mesh.folder, 'tiny.raw')
+  const guest = new UefiLinux(mesh, 'tiny')
   await buildGuestImage(file, { bytes: 18 * 1024 ** 2, randomBytes: 0, seed: 1, isVersatile: true })
   await type(a, `image import tiny ${file}`)
   await guest.boots(
@@ -101,14 +103,13 @@ test.serial('Secure Boot refuses an unsigned loader, and can be turned off and o
 test.serial('a guest without virtio keeps its TPM and its disks wherever it goes', async (t) => {
   const { host, mesh, refusal, type } = stage(t)
   const path = `${qemu10()}:${process.env['PATH']}`
-  const [a, b, far] = [
-    await host('a', 'shop', { path }),
-    await host('b', 'shop', { path }),
-    await host('far', 'hq', { path }),
-  ]
+  const a = await host('a', 'shop', { path })
+  const b = await host('b', 'shop', { path })
+  const far = await host('far', 'hq', { path })
   await mesh.form(a, b, await mesh.peer('w', 'shop'), far)
   await type(a, `image import linux ${await uefiImage('amd64')}`)
-  const [till, data] = [new UefiLinux(mesh, 'till'), join(mesh.folder, 'user-data')]
+  const till = new UefiLinux(mesh, 'till')
+  const data = join(mesh.folder, 'user-data')
   writeFileSync(data, '#cloud-config\nhostname: till\n')
   await till.boots(() =>
     type(
@@ -172,11 +173,9 @@ test.serial('a guest without virtio keeps its TPM and its disks wherever it goes
   await write('c0ffee04')
   await till.boots(() => type(a, 'vm move till --to hq --mode cold'))
   await has('c0ffee04')
-  const [backups, folder, clone] = [
-    join(mesh.folder, 'backups'),
-    join(mesh.folder, 'export'),
-    new UefiLinux(mesh, 'clone'),
-  ]
+  const backups = join(mesh.folder, 'backups')
+  const folder = join(mesh.folder, 'export')
+  const clone = new UefiLinux(mesh, 'clone')
   await type(far, `vm backup till --to ${backups} --plain`)
   await type(far, 'vm stop till')
   await type(far, `backup restore ${backups} till --as restored`)
@@ -189,7 +188,8 @@ test.serial('a guest without virtio keeps its TPM and its disks wherever it goes
 
 test.serial('an arm64 guest goes to the arm64 host, and is emulated elsewhere', async (t) => {
   const { host, mesh, refusal, type } = stage(t)
-  const [firmware, qemu] = ['qemu-efi-aarch64', qemu10('aarch64')]
+  const firmware = 'qemu-efi-aarch64'
+  const qemu = qemu10('aarch64')
   const pretence = join(mesh.folder, 'aarch64.cjs')
   writeFileSync(pretence, "require('os').machine = () => 'aarch64'")
   const pi = await host('pi', 'shop', {
@@ -197,10 +197,8 @@ test.serial('an arm64 guest goes to the arm64 host, and is emulated elsewhere', 
     path: `${qemu}:${pathWithout(t, /x86_64$/)}`,
     env: `NODE_OPTIONS=--require=${pretence}`,
   })
-  const [pc, far] = [
-    await host('pc', 'shop', { firmware }),
-    await host('far', 'hq', { firmware, path: `${qemu}:${process.env['PATH']}` }),
-  ]
+  const pc = await host('pc', 'shop', { firmware })
+  const far = await host('far', 'hq', { firmware, path: `${qemu}:${process.env['PATH']}` })
   const old = await host('old', 'hq', { firmware })
   await mesh.form(pc, pi, far, old)
   t.regex((await mesh.godwit(pi, ['doctor'])).out, /ok +qemu +QEMU 10|qemu +ok +QEMU 10/)

@@ -40,7 +40,8 @@ withNamespaces(
   async (t) => {
     const { mesh, spaces } = await hostsOf(t, ['quay', 'mast'])
     const [a = '', b = ''] = spaces
-    const [quay, mast] = [await peerIn(mesh, a, 'quay', 'harbour'), await peerIn(mesh, b, 'mast', 'hill')]
+    const quay = await peerIn(mesh, a, 'quay', 'harbour')
+    const mast = await peerIn(mesh, b, 'mast', 'hill')
     must(await mesh.godwit(quay, ['init', '--site', 'harbour']))
     await mesh.up(quay)
     // libp2p treats public addresses differently from private ones. These are reserved for documentation, and count as public.

@@ -21,7 +21,8 @@ import {
 } from '../node/vm/imports/samples.ts'
 import { noise } from '../noise.ts'
 
-const [MIB, SLOW_MS] = [1024 ** 2, 600_000]
+const MIB = 1024 ** 2
+const SLOW_MS = 600_000
 const A = Buffer.from(noise(8 * MIB, 1)).fill(0, MIB + 9, 5 * MIB)
 /** Its guest has written what looks like the header of a qcow2. */
 const B = Buffer.from(noise(MIB + 512, 2)).fill('QFI\xfb', 0, 4, 'latin1')
@@ -203,7 +204,8 @@ for (const [victim, signal] of [
   ['peer', 'SIGKILL'],
 ] as const)
   drill(`${signal} for the ${victim} between two disks leaves nothing`, async (t) => {
-    const [before, name] = [await everything(), `${victim}-${signal.toLowerCase()}`]
+    const before = await everything()
+    const name = `${victim}-${signal.toLowerCase()}`
     const disks = Array.from({ length: 12 }, (_, at) => `virtio${at}`)
     const input = Buffer.concat(
       vmaParts(disks.map((key) => `${key}: a\n`).join(''), Object.fromEntries(disks.map((key) => [key, A]))),

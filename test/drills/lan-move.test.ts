@@ -26,7 +26,8 @@ async function openSite(t: ExecutionContext) {
       address: lab.address('lan', name),
       prefix: lab.exec('lan', name),
     })
-  const [crane, heron] = [await peerOf('crane'), await peerOf('heron')]
+  const crane = await peerOf('crane')
+  const heron = await peerOf('heron')
   const on = ({ prefix: [program = '', ...args] }: Peer, line: string): string =>
     execFileSync(program, [...args, ...line.split(' ')], { encoding: 'utf8' })
   await mesh.form(crane, heron)
@@ -46,7 +47,8 @@ async function openSite(t: ExecutionContext) {
     on(peer, 'ss -Htn state established dport ge 4800 and dport le 4999').split('\n').length - 1
   /** @returns The most connections of QEMU's own stream that were seen. */
   async function move(from: Peer, to: Peer, more = {}): Promise<number> {
-    const [last, job] = [newest(from, id), await begin(from, to, more)]
+    const last = newest(from, id)
+    const job = await begin(from, to, more)
     let most = 0
     await until('the move to end', async () => {
       most = Math.max(most, connections(from))

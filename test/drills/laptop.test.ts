@@ -11,7 +11,8 @@ import { itemOf, Mesh, must, type Peer, type Ran, type RunOptions, until } from 
 const LIMIT_MS = 10 * 60_000
 const mesh = new Mesh()
 const prefix = join(mesh.folder, 'npm')
-let [quay, attic]: Peer[] = []
+let quay: Peer | undefined
+let attic: Peer | undefined
 
 const test = (title: string, run: (t: ExecutionContext) => Promise<void>): void =>
   ava.serial(title, (t) => (t.timeout(LIMIT_MS), run(t)))
@@ -86,7 +87,8 @@ test('the only login needs no name, and one of several does', async (t) => {
 })
 
 test('a stopped VM goes to another mesh, and its source stays barred with its disks', async (t) => {
-  const [source, destination] = [quay as Peer, attic as Peer]
+  const source = quay as Peer
+  const destination = attic as Peer
   await importGuest(mesh, source, 'tiny', { randomMiB: 40 })
   const { id } = await createGuest(mesh, source, 'web', 'tiny')
   must(await at(source, 'vm set web --nic user --add-disk 8MiB'))
@@ -147,7 +149,8 @@ test('a transfer that ends midway says why, and in which mesh to look', async (t
   async function struck(strike: (job: Job, command: ChildProcess) => unknown): Promise<Ran> {
     const started = Promise.withResolvers<ChildProcess>()
     const ended = laptop('--mesh shops vm transfer web --to lab', { onStart: started.resolve })
-    const [command, job] = [await started.promise, await running(attic, 'image-import')]
+    const command = await started.promise
+    const job = await running(attic, 'image-import')
     command.kill('SIGSTOP')
     await strike(job, command)
     command.kill('SIGCONT')

@@ -83,7 +83,8 @@ test('a guest counts on in another QEMU', async (t) => {
   const destination = await start('destination', ['-incoming', `unix:${incoming}`])
 
   const outgoing = join(folder, 'outgoing')
-  let [streamBytes, frameBytes] = [0, 0]
+  let streamBytes = 0
+  let frameBytes = 0
   const moved = Promise.withResolvers<void>()
   const server = createServer((socket) => {
     const frames = async function* (pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -108,7 +109,8 @@ test('a guest counts on in another QEMU', async (t) => {
   t.true(decoder.isComplete)
 
   await realUntil(() => destination.counts().length > 5, 30_000)
-  const [before, after] = [source.counts(), destination.counts()]
+  const before = source.counts()
+  const after = destination.counts()
   const last = before.at(-1) as number
   t.deepEqual(
     after.slice(0, 5),

@@ -43,7 +43,8 @@ async function move(
 test('a guest moves there live, and back warm', async (t) => {
   await importGuest(mesh, crane, 'tiny', { randomMiB: 8 })
   const { id } = await createGuest(mesh, crane, 'till', 'tiny')
-  const [there, back] = [await move(id, crane, mast, 'live'), await move(id, mast, crane, 'warm')]
+  const there = await move(id, crane, mast, 'live')
+  const back = await move(id, mast, crane, 'warm')
   t.deepEqual([there.job.result['mode'], back.job.result['mode']], ['live', 'warm'])
   for (const { job } of [there, back]) {
     t.is(job.state, 'done', job.error)

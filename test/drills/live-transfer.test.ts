@@ -288,7 +288,8 @@ function writeMeanwhile(
     const until = performance.now() + 500
     while (performance.now() < until) {
       byte = (byte % 250) + 1
-      const [at, length] = [(2 + (byte % 24)) * MIB + 4096 * (byte % 7), 4096 * (1 + (byte % 40))]
+      const at = (2 + (byte % 24)) * MIB + 4096 * (byte % 7)
+      const length = 4096 * (1 + (byte % 40))
       const line = `qemu-io -d ${DISK} "write -q -P ${byte} ${at} ${length}"`
       const said = await running?.qmp.execute('human-monitor-command', { 'command-line': line })
       assert.equal(said, '')

@@ -29,7 +29,8 @@ test('the VM of a site that held the majority comes back, and that site keeps it
   const { id } = await createGuest(mesh, crane, 'web', 'guest')
   await typed(crane, 'vm protect web --replica hill --rpo 15s')
   await counted(crane, id, 5)
-  const [least, at] = [newest(crane, id), new Date().toISOString()]
+  const least = newest(crane, id)
+  const at = new Date().toISOString()
   await until('a replica', async () => ((await vms(crane))[0]?.safeAt ?? '') > at, 120_000)
 
   const recover = 'site recover harbour --to hill'

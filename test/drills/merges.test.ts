@@ -106,7 +106,8 @@ async function lives(t: ExecutionContext, life: Order['life'], count: number): P
 
   async function check(facts: readonly Fact[], what: string): Promise<void> {
     const points = new Map(given)
-    let [content, moments] = [life === 'made' ? FIRST : applied(FIRST, EARLIER), [] as Buffer[]]
+    let content = life === 'made' ? FIRST : applied(FIRST, EARLIER)
+    let moments = [] as Buffer[]
     let unflushed: readonly Write[] = []
     let isCapturing = false
     for (const { begun, capturing, flushed, point } of facts) {

@@ -67,7 +67,8 @@ test('one connection lasts through ten moves with faults, loses no row, and is e
   }
   await writesOn()
 
-  let [source, destination] = [sites.peer('quay'), sites.peer('mast')]
+  let source = sites.peer('quay')
+  let destination = sites.peer('mast')
   for (const fault of FAULTS) {
     const peers = { source, destination, client: sites.peer('tower') }
     const hasMoved = await move(sites, peers, fault)
@@ -125,7 +126,8 @@ async function move({ lab, mesh }: Sites, peers: Record<Role, Peer>, fault?: Fau
   await until('the move to end', hasEnded, STEP_MS)
   let host: Peer | undefined
   const isSettled = async (): Promise<boolean> => {
-    const [there, here] = [await guestsOn(destination), await guestsOn(source)]
+    const there = await guestsOn(destination)
+    const here = await guestsOn(source)
     host = there.length > 0 ? destination : source
     const [vm] = await mesh.ask<VmView[]>(host, 'vm.list')
     return there.length + here.length === 1 && vm?.host === host.name && vm.state === 'running'

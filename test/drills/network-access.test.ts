@@ -6,8 +6,11 @@ import { itemOf, until } from '../e2e/support.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
 import { LONG, longSerial } from '../tier.ts'
 
-const [TOWER, QUAY] = ['11.0.1.10', '192.168.2.10']
-const [OUTSIDER, NEIGHBOUR, LAPTOP] = ['internet/server', 'harbour/client', 'hill/client']
+const TOWER = '11.0.1.10'
+const QUAY = '192.168.2.10'
+const OUTSIDER = 'internet/server'
+const NEIGHBOUR = 'harbour/client'
+const LAPTOP = 'hill/client'
 
 let sites: Sites
 let db = ''

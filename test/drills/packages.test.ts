@@ -218,7 +218,8 @@ inDebian(
   `the example for cloud-init sets up a box, which waits for its office and joins${needs}`,
   async (t) => {
     t.timeout(TIMEOUT_MS)
-    const [machine, mesh] = [new DebianMachine('trixie'), new Mesh()]
+    const machine = new DebianMachine('trixie')
+    const mesh = new Mesh()
     t.teardown(() => machine.close())
     t.teardown(() => mesh.close())
     const { shows, type } = commandsOf(mesh)

@@ -42,7 +42,8 @@ test('a guest goes back to a snapshot and to a time, and a copy of it counts on'
     (JSON.parse(await typed('vm points web --filter cause=schedule --json')) as { items: PointView[] }).items
   await until('a point', async () => (await scheduled()).length > 0)
   const first = (vm: string): number => boots(vm)[0] ?? -1
-  const [at, then] = [new Date().toISOString(), newest(crane, id)]
+  const at = new Date().toISOString()
+  const then = newest(crane, id)
   await mesh.kill(crane)
   await mesh.up(crane)
   await until('two more points', async () => (await scheduled()).length > 2)

@@ -25,11 +25,9 @@ test('a project is held to its rights and its quota, and its usage is counted', 
       prefix: lab.exec(site, name),
       address: lab.address(site, name),
     })
-  const [quay, crane, mast] = [
-    await host('quay', 'harbour'),
-    await host('crane', 'harbour'),
-    await host('mast', 'hill'),
-  ]
+  const quay = await host('quay', 'harbour')
+  const crane = await host('crane', 'harbour')
+  const mast = await host('mast', 'hill')
   await mesh.form(quay, crane, mast)
   await importGuest(mesh, quay, 'guest')
   const laptop = { ...quay, name: 'laptop', config: '/dev/null', prefix: lab.exec('harbour', 'laptop') }

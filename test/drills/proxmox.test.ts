@@ -24,7 +24,8 @@ for (const [program, kind] of [
     t.timeout(600_000)
     const mesh = new Mesh()
     t.teardown(() => mesh.close())
-    const [cluster, bin] = [join(mesh.folder, 'cluster'), join(mesh.folder, 'bin')]
+    const cluster = join(mesh.folder, 'cluster')
+    const bin = join(mesh.folder, 'bin')
     mkdirSync(bin)
     for (const name of [program, 'pvesh'])
       symlinkSync(join(ROOT, 'test/lab/proxmox-stand-in.sh'), join(bin, name))

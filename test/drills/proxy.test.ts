@@ -17,7 +17,8 @@ test('every request of a peer goes through the proxy of its host', async (t) => 
       .writeHead(location === undefined ? 200 : 302, { ...(location && { location }) })
       .end('d8:intervali60e5:peers0:e')
   })
-  const [http, https] = [await httpProxy(t, plain, 'me:hunter2'), await httpProxy(t, secure, 'me:hunter2')]
+  const http = await httpProxy(t, plain, 'me:hunter2')
+  const https = await httpProxy(t, secure, 'me:hunter2')
   const variables = [
     `http_proxy=http://me:hunter2@127.0.0.1:${http.port}`,
     `https_proxy=me:hunter2@127.0.0.1:${https.port}`,

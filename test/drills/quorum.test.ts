@@ -60,11 +60,9 @@ test.serial('a snapshot is saved, refused to another mesh, and restored on a sto
 test.serial(
   'two of three voters are gone: reads say their age, writes are refused at once, and there is a way back',
   async (t) => {
-    const [dune, ebb, fen] = [
-      await mesh.peer('dune', 'shore'),
-      await mesh.peer('ebb', 'shore'),
-      await mesh.peer('fen', 'shore'),
-    ]
+    const dune = await mesh.peer('dune', 'shore')
+    const ebb = await mesh.peer('ebb', 'shore')
+    const fen = await mesh.peer('fen', 'shore')
     await mesh.form(dune, ebb, fen)
     const votes = (at: Peer, count: number): Promise<boolean> =>
       mesh

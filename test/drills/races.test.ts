@@ -62,13 +62,11 @@ test.serial(
     t.is(large.host, 'crane')
     const move = (to: string): Promise<Ran> =>
       mesh.godwit(crane, ['vm', 'move', 'large', '--to', to, '-o', 'json'])
-    const [toSite, toPeer, near, nowhere, here] = [
-      await move('hill'),
-      await move('mast'),
-      await move('auto'),
-      await move('moon'),
-      await move('crane'),
-    ]
+    const toSite = await move('hill')
+    const toPeer = await move('mast')
+    const near = await move('auto')
+    const nowhere = await move('moon')
+    const here = await move('crane')
     for (const [ran, host] of [
       [toSite, 'mast'],
       [toPeer, 'mast'],

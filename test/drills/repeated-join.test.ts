@@ -15,8 +15,10 @@ test('the first peer of a site repeats its join with a new token, after a second
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
   // Two issuers, because a join listener hears five attempts a minute from one address.
-  const [crane, heron] = [await mesh.peer('crane', 'harbour'), await mesh.peer('heron', 'harbour')]
-  const [gull, tern] = [await mesh.peer('gull', 'moor'), await mesh.peer('tern', 'moor')]
+  const crane = await mesh.peer('crane', 'harbour')
+  const heron = await mesh.peer('heron', 'harbour')
+  const gull = await mesh.peer('gull', 'moor')
+  const tern = await mesh.peer('tern', 'moor')
   await mesh.form(crane, heron)
   const create = (issuer: Peer): Promise<{ token: string; id: string }> => mesh.ask(issuer, 'token.create')
   const join = (peer: Peer, input: string, site = 'moor'): Promise<Ran> =>

@@ -28,7 +28,8 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   /** A count that the replica at hill has. */
   const safeCount = async (host: Peer): Promise<number> => {
     await counted(host, id, newest(host, id) + 5)
-    const [count, at] = [newest(host, id), new Date().toISOString()]
+    const count = newest(host, id)
+    const at = new Date().toISOString()
     await until('a newer replica', async () => ((await web(host))?.safeAt ?? '') > at, 120_000)
     return count
   }

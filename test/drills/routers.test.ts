@@ -5,9 +5,12 @@ import { verdict } from '../../node/drivers/network/verdict.ts'
 import { until } from '../e2e/support.ts'
 import { SERVER } from '../lab/internet.ts'
 import { openSites, type Sites } from '../lab/sites.ts'
-import { cardOf, Guest, GUEST, Host, Place, planOf } from '../node/drivers/network/router-lab.ts'
+import { cardOf, Guest, GUEST, Host, Namespace, planOf } from '../node/drivers/network/router-lab.ts'
 
-const [WEB, DB, APP, ENTRY] = ['10.77.0.2', '10.77.0.3', '10.77.0.4', '10.77.0.9']
+const WEB = '10.77.0.2'
+const DB = '10.77.0.3'
+const APP = '10.77.0.4'
+const ENTRY = '10.77.0.9'
 const cards = { web: cardOf('web', WEB), db: cardOf('db', DB), app: cardOf('app', APP) }
 const LEFT = planOf({ cards: [cards.web, cards.app], routes: { [DB]: '11' } })
 const RIGHT = planOf({
@@ -19,7 +22,7 @@ const STATE =
 const PIDS = 'cut -d" " -f1 /run/godwit-routers-10/1/*.pid'
 
 let sites: Sites
-let left: Host, right: Host, client: Place, web: Guest, db: Guest, app: Guest
+let left: Host, right: Host, client: Namespace, web: Guest, db: Guest, app: Guest
 let untouched: string
 
 async function apply(both: Partial<RouterPlan> = {}, atLeft: Partial<RouterPlan> = {}): Promise<void> {
@@ -33,11 +36,11 @@ test.before(async () => {
   sites = await openSites({ hosts: { town: ['left', 'right'] }, forms: false })
   left = new Host(sites.machine('left'), '10')
   right = new Host(sites.machine('right'), '11')
-  client = new Place(sites.machine('town/client'))
+  client = new Namespace(sites.machine('town/client'))
   await left.sh(
     'cd /proc/sys/net/ipv4; echo 0 >ip_forward; echo 0 >conf/all/accept_redirects; echo 1 >conf/all/rp_filter',
   )
-  for (const place of [left, client, new Place(sites.machine('internet/server'))])
+  for (const place of [left, client, new Namespace(sites.machine('internet/server'))])
     await place.starts('serve outside').next()
   untouched = await left.sh(STATE)
   await apply()
@@ -239,7 +242,7 @@ test.serial('published ports and the route of a LAN lead in, as `lan`', async (t
 })
 
 test.serial('a laptop reaches guests and names', async (t) => {
-  const laptop = new Place(sites.machine('hill/client'))
+  const laptop = new Namespace(sites.machine('hill/client'))
   const key = await laptop.sh('umask 077; wg genkey | tee /run/key | wg pubkey')
   const laptops = { port: 51_820, all: [{ key, address: '10.77.0.10' }] }
   await apply(

@@ -20,7 +20,8 @@ async function hostWith(t: ExecutionContext, kind: string) {
   const host = spawn('bash', [join(ROOT, 'test/lab/runtime-host.sh'), kind, folder], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
-  const [ended, mesh] = [once(host, 'close'), new Mesh()]
+  const ended = once(host, 'close')
+  const mesh = new Mesh()
   t.teardown(async () => {
     await mesh.close()
     host.stdin.end()
@@ -28,7 +29,8 @@ async function hostWith(t: ExecutionContext, kind: string) {
     rmSync(folder, { recursive: true })
   })
   t.is(String(await Promise.race([once(host.stdout, 'data'), ended])), 'ready\n')
-  const [program, hang] = [join(folder, 'program'), join(folder, 'hang')]
+  const program = join(folder, 'program')
+  const hang = join(folder, 'hang')
   const call = `${folder}/inside ${ROOT}/docs/examples/runtimes/${kind} "$@"`
   writeFileSync(program, `#!/bin/sh\nwhile [ -e ${hang} ]; do sleep 1; done\nexec ${call}\n`, { mode: 0o755 })
   const tool = (line: string): string =>

@@ -104,7 +104,9 @@ test.serial('values reach the guests of a fleet and of a file, and are only in t
 
 test.serial('a host that joined later starts the VM alone, and another site needs vm seal', async (t) => {
   t.timeout(STEP_MS)
-  const [{ mesh }, heron, quay] = [sites, sites.peer('heron'), sites.peer('quay')]
+  const { mesh } = sites
+  const heron = sites.peer('heron')
+  const quay = sites.peer('quay')
   must(
     await mesh.godwit(heron, ['join', '--site', 'harbour'], { input: await done('tower', 'token create') }),
   )
@@ -133,7 +135,8 @@ test.serial('a host that joined later starts the VM alone, and another site need
 
 test.serial('commands wait for a site with signers, through restarts of all other peers', async (t) => {
   t.timeout(STEP_MS)
-  const [{ lab, mesh }, mast] = [sites, sites.peer('mast')]
+  const { lab, mesh } = sites
+  const mast = sites.peer('mast')
   await done('tower', `apply -f ${at('till.yaml')} --yes --wait`)
   await done('tower', 'vm stop hill/till --kill')
   await done('tower', 'vm create sign --site hill --image small --memory 64MiB --no-start --queue')

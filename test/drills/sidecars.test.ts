@@ -81,7 +81,8 @@ test.serial(
     )
     await until('its check to pass', async () => /\bhealthy/.test(await typed('vm show pair')))
     const started = (where: string): Promise<Ran> => ran(where, 'cut -d" " -f22 /proc/1/stat')
-    const [first, second] = [await started('pair'), await started('pair --sidecar job')]
+    const first = await started('pair')
+    const second = await started('pair --sidecar job')
     await ran('pair --sidecar job', 'touch /tmp/end')
     await until(
       'it to run again',
@@ -151,7 +152,8 @@ test.serial('a copy merges folders, and replaces only a file by a file', async (
 
 test.serial("an update keeps the image's VOLUME of each container, and a move takes all", async (t) => {
   t.timeout(TEST_MS)
-  const [all, look] = [['pair', 'pair --sidecar job'], 'cat /var/lib/app/mine /tmp/mine /new || true']
+  const all = ['pair', 'pair --sidecar job']
+  const look = 'cat /var/lib/app/mine /tmp/mine /new || true'
   for (const where of all) await inside(where, 'echo $WHO | tee /var/lib/app/mine >/tmp/mine')
   const next = { files: { new: 'new' }, config: ['--config.volume=/var/lib/app'] }
   await typed(`image import box ${busyboxImage(file('next.tar'), next)} --replace`)

@@ -61,7 +61,9 @@ class Firmware {
 const lab = await openLab({ sites: SITES, rateMbit: 100, rttMs: 10 })
 const drill = lab.link === 'loopback' ? test.serial.skip : test.serial
 const mesh = new Mesh()
-let [crane, heron, mast] = [] as unknown as [Peer, Peer, Peer]
+let crane: Peer
+let heron: Peer
+let mast: Peer
 let firmware: Firmware
 
 async function type(at: Peer, line: string): Promise<string> {
@@ -120,7 +122,8 @@ drill('a host is suspended from another site, is missed by no command, and is wo
 drill('the busy VM moves once; the load falls, and a host sleeps; a new VM wakes it', async (t) => {
   t.timeout(3 * WAIT_MS)
   firmware.how = 'power-off'
-  const [disk, policy] = [join(mesh.folder, 'spin.raw'), join(mesh.folder, 'policy.yaml')]
+  const disk = join(mesh.folder, 'spin.raw')
+  const policy = join(mesh.folder, 'policy.yaml')
   // A boot sector that jumps to itself.
   writeFileSync(disk, Buffer.from(`ebfe${'00'.repeat(508)}55aa`, 'hex'))
   truncateSync(disk, 1024 ** 2)

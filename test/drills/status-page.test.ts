@@ -19,7 +19,9 @@ const SCREENS: readonly Screen[] = [
 
 const mesh = new Mesh()
 let browser: Browser
-let [crane, heron, mast]: Peer[] = []
+let crane: Peer | undefined
+let heron: Peer | undefined
+let mast: Peer | undefined
 test.after.always(async () => {
   await browser?.close()
   await mesh.close()

@@ -14,7 +14,8 @@ update: { bake: 0s }
 
 test('a rollout at two sites is one trace, and a restart does not send it again', async (t) => {
   t.timeout(600_000)
-  const [mesh, collector] = [new Mesh(), await openCollector()]
+  const mesh = new Mesh()
+  const collector = await openCollector()
   t.teardown(() => mesh.close().finally(collector.close))
   const quay = await mesh.peer('quay', 'harbour', { driver: 'tcg' })
   const mast = await mesh.peer('mast', 'hill', { driver: 'tcg' })
@@ -22,7 +23,8 @@ test('a rollout at two sites is one trace, and a restart does not send it again'
     appendFileSync(config, `traces: { endpoint: '${collector.url}', headers: [key=hidden-word] }\n`)
   await mesh.form(quay, mast)
   t.notRegex(must(await mesh.godwit(quay, ['config', 'show'])).out, /hidden-word/)
-  const [image, file] = [join(mesh.folder, 'guest.raw'), join(mesh.folder, 'till.yaml')]
+  const image = join(mesh.folder, 'guest.raw')
+  const file = join(mesh.folder, 'till.yaml')
   await buildGuestImage(image, { bytes: 8 * 2 ** 20, randomBytes: 0, seed: 1 })
   writeFileSync(file, FLEET)
   must(await mesh.godwit(mast, ['image', 'import', 'guest', image]))

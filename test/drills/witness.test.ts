@@ -9,12 +9,10 @@ test.after.always(() => mesh.close())
 
 test('a site of two hosts gets a witness in another site, and then one on its LAN', async (t) => {
   t.timeout(240_000)
-  const [quay, heron, mast, pebble] = [
-    await mesh.peer('quay', 'harbour'),
-    await mesh.peer('heron', 'harbour'),
-    await mesh.peer('mast', 'hill'),
-    await mesh.peer('pebble', 'harbour', { driver: 'auto' }),
-  ]
+  const quay = await mesh.peer('quay', 'harbour')
+  const heron = await mesh.peer('heron', 'harbour')
+  const mast = await mesh.peer('mast', 'hill')
+  const pebble = await mesh.peer('pebble', 'harbour', { driver: 'auto' })
   await mesh.form(quay, heron, mast)
   const voters = async (): Promise<string | undefined> =>
     (await mesh.ask<GroupView[]>(quay, 'raft.list'))

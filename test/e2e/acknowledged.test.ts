@@ -47,11 +47,9 @@ test('nothing acknowledged is lost by kill -9 at any moment', async (t) => {
     await mesh.up(crane)
 
     const where = `round ${round}, killed after ${killMs} ms; before it ${JSON.stringify(before)}`
-    const [tokenList, vmList, imageList] = [
-      await mesh.ask<TokenView[]>(crane, 'token.list'),
-      await mesh.ask<VmView[]>(crane, 'vm.list'),
-      await mesh.ask<ImageView[]>(crane, 'image.list'),
-    ]
+    const tokenList = await mesh.ask<TokenView[]>(crane, 'token.list')
+    const vmList = await mesh.ask<VmView[]>(crane, 'vm.list')
+    const imageList = await mesh.ask<ImageView[]>(crane, 'image.list')
     t.deepEqual(
       [...known.tokens].filter((id) => !tokenList.some((each) => each.id === id)),
       [],
@@ -90,7 +88,8 @@ async function vms({ vms }: Acknowledged, turn: string): Promise<boolean> {
 }
 
 async function images({ images }: Acknowledged, turn: string): Promise<boolean> {
-  const [name, path] = [`image-${turn}`, join(mesh.folder, `image-${turn}.raw`)]
+  const name = `image-${turn}`
+  const path = join(mesh.folder, `image-${turn}.raw`)
   writeFileSync(path, randomBytes(IMAGE_BYTES))
   const begun = await mesh.try<{ job: string }>(crane, 'image.import', { name, path })
   if (!begun.ok) return false

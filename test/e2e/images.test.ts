@@ -115,7 +115,9 @@ test.serial('an import from outside that was interrupted is listed by prune, and
 })
 
 test.serial('qcow2 is imported, and exported byte-identical as raw', async (t) => {
-  const [raw, qcow2, out] = [file('disk.raw'), file('disk.qcow2'), file('out.raw')]
+  const raw = file('disk.raw')
+  const qcow2 = file('disk.qcow2')
+  const out = file('out.raw')
   await buildGuestImage(raw, { bytes: 48 * MIB, randomBytes: 3 * MIB, seed: 5 })
   execFileSync('qemu-img', ['convert', '-f', 'raw', '-O', 'qcow2', '-c', raw, qcow2])
   must(await mesh.godwit(crane, ['image', 'import', 'from-qcow2', qcow2]))
@@ -151,7 +153,9 @@ test.serial('a name gets new versions, another name, and is removed', async (t) 
 })
 
 test.serial('an image is exported as qcow2, and to standard output', async (t) => {
-  const [raw, qcow2, back] = [file('whole.raw'), file('whole.img'), file('back.raw')]
+  const raw = file('whole.raw')
+  const qcow2 = file('whole.img')
+  const back = file('back.raw')
   await buildGuestImage(raw, { bytes: 40 * MIB + 512, randomBytes: 2 * MIB, seed: 6 })
   must(await mesh.godwit(crane, ['image', 'import', 'whole', raw]))
   must(await mesh.godwit(crane, ['image', 'export', 'whole', qcow2, '--format', 'qcow2']))
@@ -186,7 +190,9 @@ test.serial('from a laptop, a command reads and writes the files of the laptop',
   t.is(statSync(snapshot).mode & 0o777, 0o600)
   t.is(decodeSnapshotFile(readFileSync(snapshot), snapshot).group, 'mesh')
 
-  const [raw, torrent, back] = [file('laptop.raw'), file('laptop.torrent'), file('laptop.img')]
+  const raw = file('laptop.raw')
+  const torrent = file('laptop.torrent')
+  const back = file('laptop.img')
   const disk = Buffer.concat([noise(MIB, 'start'), Buffer.alloc(8 * MIB), noise(512, 'end')])
   writeFileSync(raw, disk)
   must(await laptop('image', 'import', 'laptop', raw, '--format', 'raw'))

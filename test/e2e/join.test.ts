@@ -117,8 +117,10 @@ test('a token from standard input lets one peer in, and no second; no argument e
 })
 
 test('a token from a file and one from the environment let peers in', async (t) => {
-  const [a, b] = [await create(heron), await create(heron)]
-  const [swift, plover] = [await mesh.peer('swift', 'hill'), await mesh.peer('plover', 'hill')]
+  const a = await create(heron)
+  const b = await create(heron)
+  const swift = await mesh.peer('swift', 'hill')
+  const plover = await mesh.peer('plover', 'hill')
   const file = join(mesh.folder, 'token')
   writeFileSync(file, `${a.token}\n`, { mode: 0o600 })
   const [fromFile, fromEnv] = await Promise.all([

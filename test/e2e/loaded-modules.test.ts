@@ -121,7 +121,8 @@ function compare(log: string, uses: Uses): { withoutReason: string[]; unusedRows
     const group = /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1] ?? file
     if (!importers.has(group)) importers.set(group, importer)
   }
-  const [groups, patterns] = [[...importers.keys()].sort(), Object.keys(uses)]
+  const groups = [...importers.keys()].sort()
+  const patterns = Object.keys(uses)
   return {
     withoutReason: groups
       .filter((group) => !patterns.some((pattern) => covers(pattern, group)))

@@ -230,7 +230,8 @@ export class Mesh {
   async godwit(peer: Peer, args: readonly string[], options: RunOptions = {}): Promise<Ran> {
     const { env, input, limitMs = COMMAND_MS, onStart } = options
     const child = this.#spawn([...command(peer), ...args], 'pipe', { ...process.env, ...env })
-    let [out, err] = ['', '']
+    let out = ''
+    let err = ''
     child.stdout?.setEncoding('utf8').on('data', (text: string) => (out += text))
     child.stderr?.setEncoding('utf8').on('data', (text: string) => (err += text))
     child.stdin?.on('error', () => {})

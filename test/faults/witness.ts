@@ -45,7 +45,8 @@ export class Witness {
   /** What it may not print. @param bootsMax How often it may have booted since `begin`. */
   faults(bootsMax: number): string[] {
     const faults: string[] = []
-    let [last, boots] = [-1, 0]
+    let last = -1
+    let boots = 0
     for (const { kind, count } of heartbeats(this.#text.split('\n').slice(0, -1))) {
       // It may have written a count that it had no time to print.
       const isBoot = kind === 'boot'

@@ -49,12 +49,14 @@ const WRITTEN_LBA = 2 << 16
 /** Selector of the segment that ends only at 4 GiB. */
 const WHOLE_MEMORY = 8
 /** The noise of a burst is made in this segment, and written from there 64 KiB at a time. */
-const [NOISE_SEGMENT, NOISE_SECTORS] = [0x1000, 128]
+const NOISE_SEGMENT = 0x1000
+const NOISE_SECTORS = 128
 const BURST_END_LBA = DATA_LBA + (BURST_MIB * 1024 ** 2) / SECTOR_BYTES
 
 export type Busy = 'memory' | 'disk' | 'sectors' | 'commits'
 /** Writes of each step of a guest that commits, and the steps after which it begins again. */
-export const [COMMITS_PER_STEP, COMMITS_STEPS] = [256, 32]
+export const COMMITS_PER_STEP = 256
+export const COMMITS_STEPS = 32
 
 type Part = number | { label: string } | { short: string } | { near: string } | { address: string }
 

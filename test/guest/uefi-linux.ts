@@ -8,7 +8,9 @@ import { type Mesh, must, type Peer, until } from '../e2e/support.ts'
 export const BOOT_MS = 400_000
 
 /** Commands of TPM 2.0 for four bytes at one index of its memory, as its owner with an empty password. */
-const [OWNER, INDEX, PASSWORD] = ['40000001', '01500016', '00000009400000090000000000']
+const OWNER = '40000001'
+const INDEX = '01500016'
+const PASSWORD = '00000009400000090000000000'
 const command = (rest: string): string => `8002${(6 + rest.length / 2).toString(16).padStart(8, '0')}${rest}`
 const DEFINE = command(`0000012a${OWNER}${PASSWORD}0000000e${INDEX}000b0002000200000004`)
 const READ = command(`0000014e${OWNER}${INDEX}${PASSWORD}00040000`)
@@ -49,7 +51,9 @@ export class UefiLinux {
 
   /** @returns The words that the line prints. */
   async sh(line: string): Promise<string> {
-    const [{ host }, file, n] = [await this.place(), await this.#log(), ++this.#lines]
+    const { host } = await this.place()
+    const file = await this.#log()
+    const n = ++this.#lines
     const input = `echo "<"${n} $(${line}) ">"\n`
     must(await this.#mesh.godwit(host, ['vm', 'console', this.#name], { input }))
     const answer = (): string | undefined =>

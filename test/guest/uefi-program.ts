@@ -35,9 +35,16 @@ const port = (number: number): number[] => [0xba, ...dword(number)] // mov edx, 
 /** On the stack. */
 const BUFFER = 0x100
 const COUNT = BUFFER + COUNTER_OFFSET
-const [COM1, PM1_STATUS, PM1_ENABLE, PM1_CONTROL] = [0x3f8, 0x600, 0x602, 0x604]
+const COM1 = 0x3f8
+const PM1_STATUS = 0x600
+const PM1_ENABLE = 0x602
+const PM1_CONTROL = 0x604
 /** Offsets of functions in the tables of UEFI. */
-const [HANDLE_PROTOCOL, SET_WATCHDOG, READ_BLOCKS, WRITE_BLOCKS, FLUSH_BLOCKS] = [152, 256, 24, 32, 40]
+const HANDLE_PROTOCOL = 152
+const SET_WATCHDOG = 256
+const READ_BLOCKS = 24
+const WRITE_BLOCKS = 32
+const FLUSH_BLOCKS = 40
 /** GUIDs as they lie in memory. */
 const LOADED_IMAGE = 'a1311b5b6295d2118e3f00a0c969723b'
 const BLOCK_IO = '215b4e965964d2118e3900a0c969723b'
@@ -124,7 +131,10 @@ function laidOut(bytes: number, fields: readonly Field[]): Buffer {
 
 /** PE32+ with one section, and without relocations. */
 function portableExecutable(code: Uint8Array): Buffer {
-  const [header, optional, section, page] = [64, 88, 328, 4_096]
+  const header = 64
+  const optional = 88
+  const section = 328
+  const page = 4_096
   const bytes = Math.ceil(code.length / SECTOR_BYTES) * SECTOR_BYTES
   // prettier-ignore
   const whole = laidOut(SECTOR_BYTES + bytes, [

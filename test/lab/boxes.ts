@@ -35,7 +35,8 @@ export async function replaceOnlyBox(mesh: Mesh) {
   await importGuest(mesh, old, 'guest')
   const { id } = await createGuest(mesh, old, 'till', 'guest')
   await type(old, 'vm protect till --replica office --rpo 15s')
-  const [least, since] = [await counted(old, id, newest(old, id) + 5), new Date().toISOString()]
+  const least = await counted(old, id, newest(old, id) + 5)
+  const since = new Date().toISOString()
   await until('a replica', async () => ((await vmNamed(mesh, old, 'till'))?.safeAt ?? '') > since)
   await type(office, 'site limit shop --yes')
   await shows(office, 'raft list', /site\/shop/)

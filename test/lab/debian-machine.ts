@@ -79,7 +79,8 @@ export class DebianMachine implements SystemdMachine {
         env: { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root', LC_ALL: 'C.UTF-8', SYSTEMD_PAGER: '' },
         stdio: ['ignore', 'pipe', 'pipe'],
       })
-      let [out, err] = ['', '']
+      let out = ''
+      let err = ''
       child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
       child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text))
       child.on('error', reject)

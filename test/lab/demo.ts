@@ -287,7 +287,8 @@ async function pullPlug(
     Promise.resolve(said(survivor).length > earlier + 1),
   )
   const seconds = Math.round(performance.now() - begun) / 1_000
-  const [last = 0, first = 0] = [said(lost).at(-1)?.count, said(survivor)[earlier]?.count]
+  const last = said(lost).at(-1)?.count ?? 0
+  const first = said(survivor)[earlier]?.count ?? 0
   report(
     `it runs on ${survivor.name} after ${seconds.toFixed(1)} s: its last count was ${last}, and it found ${first}`,
   )
@@ -416,7 +417,8 @@ function run(
 ): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'pipe'] })
-    let [out, err] = ['', '']
+    let out = ''
+    let err = ''
     child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
     child.stderr.setEncoding('utf8').on('data', (text: string) => {
       err += text

@@ -134,7 +134,8 @@ export class RealHostFleet {
    */
   async outcome(how?: Interruption): Promise<{ fleet: FleetStatus; phases: string[] }> {
     const phases: string[] = []
-    let [fleet, askedMs]: [FleetStatus | undefined, number] = [undefined, 0]
+    let fleet: FleetStatus | undefined = undefined
+    let askedMs: number = 0
     const isOver = async (): Promise<boolean> => {
       const { kept, trial } = this.record()
       if (how !== undefined && trial !== undefined && !phases.includes(trial.phase)) {

@@ -37,7 +37,9 @@ export function planInternet(core: string, sites: readonly ConnectedSite[], tcp:
   ]
   const after: string[] = []
   for (const [index, site] of sites.entries()) {
-    const [router, lans, nat] = [`${core}-${site.name}`, lansOf(sites, site), NATS[site.uplink]]
+    const router = `${core}-${site.name}`
+    const lans = lansOf(sites, site)
+    const nat = NATS[site.uplink]
     const near = { namespace: router, device: 'wan0', address: `11.0.0.${index + 1}` }
     const far = { namespace: core, device: `wan${index + 1}`, address: '11.0.0.254' }
     uplinks.set(site.name, { wire: { near, far, prefix: '' }, far: false })

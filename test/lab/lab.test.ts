@@ -24,11 +24,9 @@ const RATE_MBIT = 50
 
 withLink('two sites: delay, rate, cuts and multicast work, and `close` leaves nothing behind', async (t) => {
   const lab = await open(t, { sites: TWO_SITES, rateMbit: RATE_MBIT, rttMs: RTT_MS })
-  const [quay, mole, mast] = [
-    start(lab, 'harbour', 'quay'),
-    start(lab, 'harbour', 'mole'),
-    start(lab, 'hill', 'mast'),
-  ]
+  const quay = start(lab, 'harbour', 'quay')
+  const mole = start(lab, 'harbour', 'mole')
+  const mast = start(lab, 'hill', 'mast')
   await Promise.all([mole('serve'), mast('serve'), quay('serve')])
   const there = lab.address('hill', 'mast')
 
@@ -79,7 +77,9 @@ withLink('two sites: delay, rate, cuts and multicast work, and `close` leaves no
 withLink('three sites in a star: each path crosses two links, and one site can be cut off', async (t) => {
   const sites = ['a', 'b', 'c'].map((name) => ({ name, peers: ['p'] }))
   const lab = await open(t, { sites, rateMbit: 100, rttMs: 20 })
-  const [a, b, c] = [start(lab, 'a', 'p'), start(lab, 'b', 'p'), start(lab, 'c', 'p')]
+  const a = start(lab, 'a', 'p')
+  const b = start(lab, 'b', 'p')
+  const c = start(lab, 'c', 'p')
   await Promise.all([b('serve'), c('serve')])
   await Promise.all([a(`connect ${lab.address('b', 'p')}`), b(`connect ${lab.address('c', 'p')}`)])
   for (const peer of [a, b]) {

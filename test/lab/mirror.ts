@@ -41,10 +41,8 @@ export class Mirror {
   }
 
   async holdAsDebian(file: string, version = '13', suite = 'trixie'): Promise<void> {
-    const [folder, name] = [
-      `cloud.debian.org/images/cloud/${suite}/latest`,
-      `debian-${version}-generic-amd64.qcow2`,
-    ]
+    const folder = `cloud.debian.org/images/cloud/${suite}/latest`
+    const name = `debian-${version}-generic-amd64.qcow2`
     const hash = createHash('sha512')
     await pipeline(createReadStream(file), hash)
     this.files.set(`${folder}/${name}`, { file })

@@ -24,7 +24,8 @@ const ROUND_MS = 10
 export function run(lines: readonly string[], timeout = COMMAND_MS): Promise<string> {
   return new Promise((resolve, reject) => {
     const child = spawn('sh', ['-e'], { env: ENV, stdio: ['pipe', 'pipe', 'pipe'], timeout })
-    let [out, err] = ['', '']
+    let out = ''
+    let err = ''
     child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
     child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text))
     child.on('error', reject)

@@ -64,7 +64,8 @@ function echoed(outcome: Outcome<Channel>, bytes: number): Promise<number | stri
   const piece = new Uint8Array(Math.min(bytes, 64 * 1024))
   const begun = performance.now()
   return new Promise((resolve) => {
-    let [sent, back] = [0, 0]
+    let sent = 0
+    let back = 0
     const pump = (): void => {
       while (sent < bytes) {
         sent += piece.length

@@ -8,7 +8,9 @@ import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { exit } from '../../protocols/exit.ts'
 
-const [ECHO, SINK, GROUP_PORT] = [4000, 4001, 4002]
+const ECHO = 4000
+const SINK = 4001
+const GROUP_PORT = 4002
 const GROUP = '239.1.2.3'
 const MIB = 1024 * 1024
 
@@ -56,7 +58,8 @@ const VERBS: Record<string, (...args: string[]) => Promise<unknown>> = {
 }
 
 function measure(socket: Socket): void {
-  let [begun, bytes] = [0, 0]
+  let begun = 0
+  let bytes = 0
   socket.on('data', (data) => {
     if (bytes === 0) begun = performance.now()
     bytes += data.length

@@ -29,7 +29,9 @@ export async function openRegistry(
   prefix: readonly string[] = [],
 ): Promise<Registry> {
   mkdirSync(folder, { recursive: true })
-  const [config, users, authFile] = [join(folder, 'config'), join(folder, 'users'), join(folder, 'auth.json')]
+  const config = join(folder, 'config')
+  const users = join(folder, 'users')
+  const authFile = join(folder, 'auth.json')
   const bcrypt = await run('perl', ['-e', 'print crypt($ARGV[0], q($2b$04$) . "e" x 22)', LOGIN.password])
   writeFileSync(users, `${LOGIN.user}:${bcrypt.stdout}\n`)
   const http = {

@@ -11,7 +11,8 @@ export type S3Server = {
 
 export async function startS3(folder: string, bucket: string): Promise<S3Server> {
   const program = execFileSync(join(import.meta.dirname, 'rclone.sh'), { encoding: 'utf8' }).trim()
-  const [accessKeyId, secretAccessKey] = ['AKIDOFTHETEST', 'secret-of-the-test']
+  const accessKeyId = 'AKIDOFTHETEST'
+  const secretAccessKey = 'secret-of-the-test'
   mkdirSync(join(folder, bucket), { recursive: true })
   const options = ['--addr', '127.0.0.1:0', '--auth-key', `${accessKeyId},${secretAccessKey}`, '--config', '']
   const server = spawn(program, ['serve', 's3', folder, ...options], { stdio: ['ignore', 'ignore', 'pipe'] })

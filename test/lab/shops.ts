@@ -69,10 +69,8 @@ export class Shops {
 
   /** Builds an image, and imports it at the office. @returns Its file. */
   async release(name: string, kind: 'broken' | 'good', newMiB: number): Promise<string> {
-    const [recipe, file] = [
-      join(import.meta.dirname, '../guest/till.sh'),
-      join(this.mesh.folder, `${name}.raw`),
-    ]
+    const recipe = join(import.meta.dirname, '../guest/till.sh')
+    const file = join(this.mesh.folder, `${name}.raw`)
     await promisify(execFile)(recipe, [await smallImage('database'), file, name, kind, String(newMiB)])
     await this.godwit('office', `image import ${name} ${file}`)
     return file

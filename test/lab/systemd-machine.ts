@@ -167,7 +167,8 @@ function runInside(init: number, command: readonly string[]): Promise<Ran> {
       stdio: ['ignore', 'pipe', 'pipe'],
       timeout: COMMAND_MS,
     })
-    let [out, err] = ['', '']
+    let out = ''
+    let err = ''
     child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
     child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text))
     child.on('error', reject)

@@ -4,7 +4,9 @@ import { differences } from './picture.ts'
 import { ACTIONS, PLACES, TRAITS } from './tables.ts'
 
 test('every row meets every row of the other tables, and every trait each other that a VM can have beside it', (t) => {
-  const [traits, actions, places] = [Object.keys(TRAITS), Object.keys(ACTIONS), Object.keys(PLACES)]
+  const traits = Object.keys(TRAITS)
+  const actions = Object.keys(ACTIONS)
+  const places = Object.keys(PLACES)
   const all = (rows: string[], others: string[]): string[] =>
     rows.flatMap((row) => others.map((other) => pair(row, other)))
   const together = traits.flatMap((trait) =>

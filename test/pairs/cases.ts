@@ -16,7 +16,8 @@ export const traitOf = (name: string): Trait => TRAITS[name] as Trait
 export function coveringCases(): Case[] {
   const met = new Set<string>()
   const isNew = (one: string, other: string): boolean => !met.has(pair(one, other))
-  const [traits, places] = [Object.keys(TRAITS), Object.keys(PLACES)]
+  const traits = Object.keys(TRAITS)
+  const places = Object.keys(PLACES)
   const cases: Case[] = []
   for (const action of Object.keys(ACTIONS)) {
     for (;;) {

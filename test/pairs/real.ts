@@ -96,7 +96,8 @@ class RealStage implements Stage {
 
   /** @param machines Gets those that it opens. They end the routers, which outlive their peers. */
   async form(machines: Machine[]): Promise<void> {
-    const [lab, mesh] = [this.#lab, this.#mesh]
+    const lab = this.#lab
+    const mesh = this.#mesh
     const equipped = equipment(mesh)
     for (const name of SITES.flatMap((site) => peersOf(site.name))) {
       const site = siteOf(name)
@@ -278,7 +279,8 @@ async function machineAt(
   peer: Peer,
   vm: string,
 ): Promise<Omit<NonNullable<Truth['machine']>, 'isCounting'> | undefined> {
-  const [pid, folder] = [await pidAt(peer, vm), folderAt(peer, vm)]
+  const pid = await pidAt(peer, vm)
+  const folder = folderAt(peer, vm)
   const text = (await readRecord(folder))?.spec
   if (pid === undefined || text === undefined) return undefined
   const spec = specOf({ spec: text })

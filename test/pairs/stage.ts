@@ -8,7 +8,8 @@ export const SITES = [
   { name: 'harbour', peers: 3 },
   { name: 'hill', peers: 2 },
 ] as const
-export const [HOME, AWAY] = [SITES[0].name, SITES[1].name]
+export const HOME = SITES[0].name
+export const AWAY = SITES[1].name
 
 export const peersOf = (site: string): string[] =>
   Array.from({ length: SITES.find(({ name }) => name === site)?.peers ?? 0 }, (_, at) => `${site}-${at + 1}`)

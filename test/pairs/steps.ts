@@ -166,7 +166,8 @@ const diskChange = (
 })
 
 /** The size by which these steps know the disk of their trait. */
-export const [GROWING_MIB, LEAVING_MIB] = [3, 5]
+export const GROWING_MIB = 3
+export const LEAVING_MIB = 5
 const slotOfSize = (disks: SlottedDisk[], size: number): number =>
   disks.find(({ sizeMiB }) => sizeMiB === size)?.slot ?? -1
 

@@ -11,7 +11,9 @@ test('a pause of whole beats is shortened by less than a beat, and other pauses 
 
 test('a pause ends on a beat', (t) => {
   const nowMs = (): number => Number(process.hrtime.bigint() / 1_000_000n)
-  const [beforeMs, pauseMs, afterMs] = [nowMs(), endingOnBeat(1_000), nowMs()]
+  const beforeMs = nowMs()
+  const pauseMs = endingOnBeat(1_000)
+  const afterMs = nowMs()
   t.true(Math.floor((afterMs + pauseMs) / 250) * 250 >= beforeMs + pauseMs)
 })
 

@@ -10,6 +10,7 @@ test('follow: seeds of up to fourteen peers hold', (t) => {
 
 test('follow: one seed always gives the same history', (t) => {
   const batch = { scenario: 'follow', peers: 14, firstSeed: 5, seeds: 1 }
-  const [first, again] = [runHere(PEERS, batch, 5), runHere(PEERS, batch, 5)]
+  const first = runHere(PEERS, batch, 5)
+  const again = runHere(PEERS, batch, 5)
   t.is(first.hash, again.hash)
 })

@@ -122,11 +122,9 @@ export class HostFleet {
    * @returns The phases that were interrupted.
    */
   interruptEachPhase(offset = 0): Set<string> {
-    const [seen, all, dice] = [
-      new Set<string>(),
-      new Set<string>(),
-      this.world.random(`cuts ${this.world.nowMs}`),
-    ]
+    const seen = new Set<string>()
+    const all = new Set<string>()
+    const dice = this.world.random(`cuts ${this.world.nowMs}`)
     const look = (): void => {
       for (const [at, host] of this.hosts.entries()) {
         const { phase, revision } = upgradesOf(host).record.trial ?? {}

@@ -6,7 +6,8 @@ import { Mesh } from '../node/mesh.ts'
 test('a removed host whose answer is lost joins at its next attempt', (t) => {
   const mesh = new Mesh([{ name: 'aa', peers: 3 }])
   const { cluster } = mesh
-  const [issuer, host] = [mesh.host('aa-2'), mesh.host('aa-3')]
+  const issuer = mesh.host('aa-2')
+  const host = mesh.host('aa-3')
   const state = (): ReturnType<typeof mesh.context>['agreement']['mesh']['state'] =>
     mesh.context('aa-1').agreement.mesh.state
   host.stop(() => {})

@@ -173,7 +173,8 @@ test('watch/compaction-boundary: a follower that was away during a compaction co
   // Enough entries for a snapshot, and so many more that no log has the entries that `bb-2` lacks.
   const { agreement } = mesh.context('aa-1')
   const { id: peer } = mesh.host('aa-1').terms
-  let [asked, answered] = [0, 0]
+  let asked = 0
+  let answered = 0
   const count = SNAPSHOT_EVERY_ENTRIES + LOG_ENTRIES_KEPT
   const more = (): void => {
     if (asked === count) return

@@ -22,7 +22,8 @@ const { HostFleet, upgradesOf } = await import('./host-fleet.ts')
 test("the mesh's level waits for a site that is cut off", async (t) => {
   const fleet = new HostFleet({ cove: 1, isle: 1 })
   const { cluster, terminals } = fleet
-  const [office, cove] = [cluster.host('office-1'), cluster.host('cove-1')]
+  const office = cluster.host('office-1')
+  const cove = cluster.host('cove-1')
   const meshLevel = (): number | undefined => office.node?.context.agreement.mesh.level
   for (const host of cluster.hosts) upgradesOf(host).firstLevel = FEATURE_LEVEL - 1
   await fleet.play(async () => {

@@ -191,7 +191,8 @@ long('a site that is cut off puts hosts without a vote in the mesh to sleep, and
   const small = voters.filter(({ terms }) => terms.site === 'aa').length === 1 ? 'aa' : 'bb'
   const named = (votes: boolean): string =>
     site.cluster.hostsOf(small).find((host) => voters.includes(host) === votes)?.terms.name ?? ''
-  const [voter, spare] = [named(true), named(false)]
+  const voter = named(true)
+  const spare = named(false)
   site.cluster.network.cutSite(small)
   site.run(60_000)
   t.regex(site.refusal(spare, 'peer.sleep', { name: voter }), /votes in the mesh's group/)
@@ -268,7 +269,8 @@ long('a site that has lost its only voter wakes its hosts', (t) => {
 long('a rolling restart wakes the host that has to take its vote', (t) => {
   const site = new Site(2, 0)
   t.is(site.does('aa-1', 'peer.sleep', 'aa-2'), '')
-  const [host, ends] = [site.host('aa-1'), [] as object[]]
+  const host = site.host('aa-1')
+  const ends = [] as object[]
   new Restart(
     {
       clock: site.world.clock(),

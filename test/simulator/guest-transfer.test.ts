@@ -56,7 +56,8 @@ contract('the transfer in the simulator', async () => {
   const world = new World(1)
   const until = worldUntil(world)
   const network = new SimNetwork(world, { loss: 0 })
-  const [source, destination] = [await openHost(world, network, 'a'), await openHost(world, network, 'b')]
+  const source = await openHost(world, network, 'a')
+  const destination = await openHost(world, network, 'b')
   valueOf(await outcomeOf<Machine>(until, (done) => source.hypervisor.start(source.machine, done)))
   const cutLink = (): void => {
     const hypervisor = destination.hypervisor as SimHypervisor

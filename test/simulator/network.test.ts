@@ -53,7 +53,8 @@ directoryContract('the directory in the simulator', async (_t, count) => {
 
 /** The frames that `b` receives when `a` sends one every 100 ms, as [sent at, received at]. */
 function stream({ world, peers }: Net, ms: number): [sentMs: number, heardMs: number][] {
-  const [a, b] = [peers[0], peers.at(-1)] as [SimPeer, SimPeer]
+  const a = peers[0] as SimPeer
+  const b = peers.at(-1) as SimPeer
   const heard: [number, number][] = []
   b.transport.serve('x', { frame: (_, frame) => heard.push([Number(text(frame)), world.nowMs]) })
   const end = world.nowMs + ms
@@ -142,7 +143,8 @@ test('a site has rates of its own up and down, and counts what passes', (t) => {
   const [a, b] = peers as [SimPeer, SimPeer]
   network.links.setUplink('s0', 0.8, 80)
   b.transport.serve('bulk', { frame: () => {} })
-  const [sent, received] = [network.links.carried('s0').upBytes, network.links.carried('s1').downBytes]
+  const sent = network.links.carried('s0').upBytes
+  const received = network.links.carried('s1').downBytes
   for (let n = 0; n < 10; n++) a.transport.send(b.id, 'bulk', new Uint8Array(50_000))
   world.run(world.nowMs + 2_000)
   // The headers of all packets count at once.
@@ -156,7 +158,8 @@ test('a frame from nearby does not wait for an earlier one from afar, and the fi
   const [far, near, to] = peers as [SimPeer, SimPeer, SimPeer]
   network.links.setLatency('s0', 's2', 100)
   network.links.setLatency('s1', 's2', 5)
-  let [sentMs, heard] = [0, [] as string[]]
+  let sentMs = 0
+  let heard = [] as string[]
   to.transport.serve('news', { frame: (from) => heard.push(`${from} ${Math.floor(world.nowMs - sentMs)}`) })
   for (const expected of [
     ['s1p00 15', 's0p00 300'],

@@ -39,7 +39,8 @@ for (const [how, why, atMs] of [
   ['exception', /^exception: Error: a bug\n/, 500],
 ] as const) {
   test(`a planted fault is found by ${how}, always in the same seeds, with its trace`, (t) => {
-    const [first, second] = [run(how), run(how)]
+    const first = run(how)
+    const second = run(how)
     t.deepEqual(first, second)
     const failed = first.filter(({ ok }) => !ok)
     t.true(failed.length > 3 && failed.length < 30, `${failed.length} failed`)

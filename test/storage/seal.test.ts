@@ -94,7 +94,8 @@ test('detects lost bytes, and a record in the place of another', (t) => {
         t.not(said(new Map([...WHOLE, [at, found]])), '', `${at} from ${from}`)
     }
   }
-  const [one, other] = [key('grant', vmOf(1)), key('grant', vmOf(2))]
+  const one = key('grant', vmOf(1))
+  const other = key('grant', vmOf(2))
   const moved = new Map([...WHOLE, [one, WHOLE.get(other) ?? new Uint8Array()]])
   t.is(said(moved), `the disk has changed its record ${one}`)
 })

@@ -91,7 +91,8 @@ async function shareOf(lab: Lab, rateMbit: number, end: Promise<unknown>): Promi
     samples.push({ atMs: performance.now(), bytes: (await lab.stats())['hill']?.in.bytes ?? 0 })
     await sleep(SECOND_MS)
   })
-  const [first, last] = [samples[BEGINNING_S], samples.at(-2)]
+  const first = samples[BEGINNING_S]
+  const last = samples.at(-2)
   if (first === undefined || last === undefined) throw new Error('too short')
   return ((last.bytes - first.bytes) * 8) / 1_000 / (last.atMs - first.atMs) / rateMbit
 }

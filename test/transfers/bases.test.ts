@@ -15,12 +15,11 @@ long('chunks that only the base under a disk holds are served, and taken over by
   t.timeout(300_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
-  const [crane, mast] = [
-    await mesh.peer('crane', 'harbour', { driver: 'tcg' }),
-    await mesh.peer('mast', 'hill'),
-  ]
+  const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
+  const mast = await mesh.peer('mast', 'hill')
   await mesh.form(crane, mast)
-  const [disk, again] = [join(mesh.folder, 'disk.raw'), join(mesh.folder, 'again.raw')]
+  const disk = join(mesh.folder, 'disk.raw')
+  const again = join(mesh.folder, 'again.raw')
   await buildGuestImage(disk, { bytes: 96 * MIB, randomBytes: 24 * MIB, seed: 9 })
   must(await mesh.godwit(crane, ['image', 'import', 'disk', disk]))
   const id = (await mesh.ask<ImageView[]>(crane, 'image.list'))[0]?.id ?? ''

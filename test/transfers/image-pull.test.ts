@@ -10,7 +10,9 @@ import { itemOf, Mesh, must, type Peer } from '../e2e/support.ts'
 const MIB = 1024 ** 2
 const when = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 let mesh: Mesh
-let [crane, heron, mast]: Peer[] = []
+let crane: Peer | undefined
+let heron: Peer | undefined
+let mast: Peer | undefined
 const file = (name: string): string => join(mesh.folder, name)
 const digest = (path: string): string => createHash('sha256').update(readFileSync(path)).digest('hex')
 

@@ -45,11 +45,9 @@ withLink('a pull that is killed, cut and stopped again and again sends nothing t
   t.teardown(() => mesh.close())
   const peer = (site: string, name: string): Promise<Peer> =>
     mesh.peer(name, site, { address: lab.address(site, name), prefix: lab.exec(site, name) })
-  const [crane, mast, reef] = [
-    await peer('harbour', 'crane'),
-    await peer('hill', 'mast'),
-    await peer('isle', 'reef'),
-  ]
+  const crane = await peer('harbour', 'crane')
+  const mast = await peer('hill', 'mast')
+  const reef = await peer('isle', 'reef')
   await mesh.form(crane, mast, reef)
   const path = join(mesh.folder, 'disk.raw')
   const dice = random(SEED, 'interruptions')

@@ -36,7 +36,8 @@ withLink('an image that was built again costs what is new in it', async (t) => {
   t.teardown(() => mesh.close())
   const peer = (site: string, name: string): Promise<Peer> =>
     mesh.peer(name, site, { address: lab.address(site, name), prefix: lab.exec(site, name) })
-  const [crane, mast] = [await peer('harbour', 'crane'), await peer('hill', 'mast')]
+  const crane = await peer('harbour', 'crane')
+  const mast = await peer('hill', 'mast')
   await mesh.form(crane, mast)
 
   const path = (name: string): string => join(mesh.folder, name)

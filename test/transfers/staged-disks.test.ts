@@ -85,17 +85,20 @@ test.serial('VMs that come from one image share its base, and each has what it w
   await t.notThrowsAsync(isSame(two, other))
   const taken = async (handle: DiskFile | undefined): Promise<number> =>
     (await stat(handle?.path ?? '')).blocks * 512
-  const [oneBytes, twoBytes] = [await taken(one), await taken(two)]
+  const oneBytes = await taken(one)
+  const twoBytes = await taken(two)
   t.true(oneBytes < MIB && twoBytes < 2 * MIB, `${oneBytes} and ${twoBytes} bytes`)
   t.deepEqual(disks.madeFrom(vmNumber(1)), [last.image])
   t.deepEqual(disks.neededImages(vmNumber(1)), [base.image])
 })
 
-const [OLD, NEW] = [['write -q -P 1 0 40M'], ['write -q -P 2 1M 4k', 'write -q -P 3 44M 1M']]
+const OLD = ['write -q -P 1 0 40M']
+const NEW = ['write -q -P 2 1M 4k', 'write -q -P 3 44M 1M']
 
 /** A host that has an older image of a disk, and the manifest of a newer one whose base it has begun to write. */
 async function hostThatForesees(t: ExecutionContext) {
-  const [source, host] = [await hostIn(t, 48 * MIB), await hostIn(t, 48 * MIB)]
+  const source = await hostIn(t, 48 * MIB)
+  const host = await hostIn(t, 48 * MIB)
   const wanted = await source.image(...OLD, ...NEW)
   await host.image(...OLD)
   await toPromise<void>((done) => host.manifests.put(wanted, done))

@@ -57,7 +57,8 @@ withClients('aria2 and transmission complete from a peer that is killed in the m
   const [shown] = (await mesh.ask<ImageView[]>(crane, 'image.list')).filter(({ name }) => name === 'disk')
   t.like(shown?.published[0], { address: listen, private: false, trackers: [tracker.url] })
 
-  const [a, b] = [folder('aria2'), folder('transmission')]
+  const a = folder('aria2')
+  const b = folder('transmission')
   const limit = ['--max-overall-download-limit=8M']
   aria2(t, torrent, { folder: a, home: folder('home-a'), port: await freePort() }, limit)
   transmission(t, torrent, { folder: b, home: folder('home-b'), port: await freePort() }, ['-d', '8000'])

@@ -41,7 +41,8 @@ test('new commands work or name the older version, and released commands work', 
   t.timeout(1_200_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
-  const [newer, older] = [{ driver: 'tcg' }, { driver: 'tcg', launcher: launcherOf(SECOND) }] as const
+  const newer = { driver: 'tcg' } as const
+  const older = { driver: 'tcg', launcher: launcherOf(SECOND) } as const
   const old = await mesh.peer('old', 'harbour', older)
   const quay = await mesh.peer('quay', 'harbour', newer)
   const heron = await mesh.peer('heron', 'harbour', newer)

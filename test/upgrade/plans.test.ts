@@ -21,7 +21,8 @@ test('VMs leave a peer that keeps no plans, and come back to it', async (t) => {
     const { err, out } = must(await mesh.godwit({ ...at, launcher: LAUNCHER }, words, { limitMs: 180_000 }))
     return err + out
   }
-  const [own, both] = [/leave this command running/, /(^moved (web|db) in[^]*){2}/m]
+  const own = /leave this command running/
+  const both = /(^moved (web|db) in[^]*){2}/m
 
   const drained = await typed(mast, 'peer', 'drain', 'old', '--move-vms', '--to', 'hill')
   t.regex(drained, own)

@@ -44,7 +44,8 @@ long(
     t.timeout(900_000)
     const mesh = new Mesh()
     t.teardown(() => mesh.close())
-    const [older, newer] = [launcherOf(FIRST), LAUNCHER]
+    const older = launcherOf(FIRST)
+    const newer = LAUNCHER
     const hosts: Peer[] = []
     for (const name of ['crane', 'quay', 'heron'])
       hosts.push(await mesh.peer(name, 'harbour', { driver: 'tcg', launcher: older }))

@@ -50,7 +50,8 @@ const known = ({ context, params }: Request<Named>) =>
  * project.
  */
 export const imported: Check<Params<'image.import'>> = (request) => {
-  const [{ project, replace }, earlier] = [request.params, known(request)]
+  const { project, replace } = request.params
+  const earlier = known(request)
   if (project !== undefined) demandProject(request, { project })
   if (!replace || earlier === undefined) return
   if (earlier.project === undefined) deny(request, 'with replace it needs a role in the whole mesh')

@@ -65,7 +65,8 @@ export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & 
   },
   'present-grant': {
     site(mesh, { epoch, peer, vm }) {
-      const [home, move] = [homeOf(mesh, vm), mesh.moves[vm]]
+      const home = homeOf(mesh, vm)
+      const move = mesh.moves[vm]
       const mayBeLostTake = isUnheard(mesh, peer) || (move?.state === 'intended' && move.host === peer)
       return mayBeLostTake || compareHomes(epoch, home.epoch) <= 0 ? undefined : home.site
     },

@@ -119,7 +119,8 @@ const READERS: ReadonlySet<string> = new Set(['point.contents', 'vm.copy', 'vm.f
 export const sameRequest =
   (context: Context, method: Method, asked: { readonly name?: string }, apart = 'name'): Covers =>
   (typed) => {
-    const [{ name = '' }, { name: id = '' }] = [typed.params as typeof asked, asked]
+    const { name = '' } = typed.params as typeof asked
+    const { name: id = '' } = asked
     const means = method === 'job.cancel' ? meansJob : method.startsWith('peer.') ? meansPeer : meansVm
     const blank = { name: undefined, [apart]: undefined }
     return (

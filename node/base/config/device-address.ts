@@ -38,7 +38,8 @@ export const pciAddress = (functions: readonly string[]): string =>
  * that is known only once the device is plugged in.
  */
 export function overlap(one: string, other: string): boolean {
-  const [a, b] = [parseDevice(one), parseDevice(other)]
+  const a = parseDevice(one)
+  const b = parseDevice(other)
   if (a?.bus === 'pci' && b?.bus === 'pci') return a.functions.some((each) => b.functions.includes(each))
   if (a?.bus !== 'usb' || b?.bus !== 'usb') return false
   return a.port === b.port && a.id === b.id && (a.serial ?? b.serial) === (b.serial ?? a.serial)

@@ -36,7 +36,8 @@ export function parseBounded(
   const parser = new Parser(lines.addNewLine)
   lines.addNewLine(0)
   const tokens: CST.Token[] = []
-  let [documents, mistakes] = [0, 0]
+  let documents = 0
+  let mistakes = 0
   for (const lexeme of new Lexer().lex(text)) {
     for (const token of parser.next(lexeme)) {
       tokens.push(token)

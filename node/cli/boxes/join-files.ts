@@ -59,7 +59,8 @@ async function inFolder(folder: string, shownAs: string): Promise<JoinFiles | un
   const read = async (pattern: RegExp): Promise<JoinFile | undefined> => {
     const name = names.find((each) => pattern.test(each))
     if (name === undefined) return undefined
-    const [path, found] = [join(shownAs, name), await stat(join(folder, name))]
+    const path = join(shownAs, name)
+    const found = await stat(join(folder, name))
     if (!found.isFile() || found.size > BYTES_MAX) usage(`${path} is not a file of up to ${BYTES_MAX} bytes`)
     return { path, bytes: await readFile(join(folder, name)) }
   }

@@ -23,10 +23,8 @@ export async function writeSiteTokens(session: Session, table: string, expiryMs:
   const pathOf = ({ file }: Box): string => resolve(session.io.cwd, file)
   const hasJoined = ({ host, site }: Box): boolean =>
     peers.some((peer) => peer.site === site && peer.name === (host ?? peer.name))
-  const [joined, kept] = [
-    boxes.filter(hasJoined),
-    boxes.filter((box) => !hasJoined(box) && existsSync(pathOf(box))),
-  ]
+  const joined = boxes.filter(hasJoined)
+  const kept = boxes.filter((box) => !hasJoined(box) && existsSync(pathOf(box)))
   const written = []
   for (const box of boxes.filter((each) => !joined.includes(each) && !kept.includes(each))) {
     const { file, host, site } = box

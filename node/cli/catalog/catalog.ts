@@ -123,7 +123,8 @@ export function readCatalog(io: Io): Listed[] {
       const found = downloads[arch]
       if (found === undefined) return []
       const image = `${name.replaceAll(/[^a-z0-9]+/g, '-')}${arch === 'x86-64' ? '' : `-${arch}`}`
-      const [url, checksum] = [mirrored(found.url, mirrors), mirrored(found.checksum, mirrors)]
+      const url = mirrored(found.url, mirrors)
+      const checksum = mirrored(found.checksum, mirrors)
       return { ...found, url, checksum, name, arch, user, image }
     }),
   )

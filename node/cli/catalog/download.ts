@@ -24,7 +24,8 @@ export async function download(
   listed: Listed,
   begin: (source: { path: string; checksum: string }) => Promise<number>,
 ): Promise<number> {
-  const [path, checksum] = [listed.url, await checksumOf(listed)]
+  const path = listed.url
+  const checksum = await checksumOf(listed)
   session.note(`downloading ${listed.name} from ${path}`)
   try {
     return await begin({ path, checksum })

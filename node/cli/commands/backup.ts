@@ -152,7 +152,9 @@ export const BACKUP_COMMANDS: readonly Command[] = [
     examples: [['backup prune /mnt/usb --keep 7d,4w,6mo --dry-run', 'what this rule would delete']],
     timeout: '24h',
     async run(session) {
-      const [keep, point, dryRun] = [session.text('keep'), session.text('point'), session.has('dryRun')]
+      const keep = session.text('keep')
+      const point = session.text('point')
+      const dryRun = session.has('dryRun')
       checkKeep(session)
       const question = `Delete ${point === undefined ? `the backups that ${keep} does not keep` : `backup ${point}`}?`
       if ((keep ?? point) !== undefined && !dryRun && !(await agreed(session, question))) return 1
@@ -254,7 +256,8 @@ async function backUp(session: Session): Promise<number> {
     session.text('to') ?? usage('say where, with --to', `godwit vm backup ${name} --to /mnt/usb`),
   )
   const [every, drill] = ['every', 'drill'].map((option) => storedSpan(session.text(option)))
-  const [keep, check] = [session.text('keep'), session.text('check')]
+  const keep = session.text('keep')
+  const check = session.text('check')
   const at = every === undefined ? undefined : session.text('at')
   const choice = at === undefined ? choiceOf(session) : undefined
   const unfrozen = session.values['freeze'] === false && { freeze: false }

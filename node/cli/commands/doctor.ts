@@ -46,7 +46,8 @@ export const DOCTOR: Command = {
 }
 
 async function diagnose(session: Session): Promise<number> {
-  const [bundle, host] = [session.text('bundle'), session.text('host')]
+  const bundle = session.text('bundle')
+  const host = session.text('host')
   if (bundle === undefined && host !== undefined) usage('--host needs --bundle')
   if (bundle !== undefined && session.text('move') !== undefined) usage('--bundle excludes --move')
   if (bundle !== undefined) return (await import('../doctor/bundle.ts')).writeBundle(session, bundle, host)

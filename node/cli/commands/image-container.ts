@@ -52,10 +52,8 @@ async function registryTerms(session: Session, typed: string): Promise<Container
 
 async function typedLogin(session: Session): Promise<ContainerTerms['login']> {
   const { io } = session
-  const [user, file] = [
-    session.text('username'),
-    session.has('passwordStdin') ? '-' : session.text('passwordFile'),
-  ]
+  const user = session.text('username')
+  const file = session.has('passwordStdin') ? '-' : session.text('passwordFile')
   if (user === undefined && file === undefined) return undefined
   if (user === undefined || file === undefined)
     return usage('a login needs --username, and --password-file or --password-stdin')

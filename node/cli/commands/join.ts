@@ -95,7 +95,8 @@ export const JOIN: Command = {
 
 /** Joins the mesh. Returns undefined if the site does not exist and the operator declines to create it. */
 async function join(session: Session, read: Read, token: Token, site: string): Promise<Join | undefined> {
-  const [{ config }, name] = [read, nameFor(read, token)]
+  const { config } = read
+  const name = nameFor(read, token)
   const [{ joinMesh }, { encodeToken }] = await Promise.all([
     import('../../cluster/data-folder/init.ts'),
     import('../../../protocols/join/token.ts'),

@@ -152,7 +152,8 @@ export const NETWORK_ACCESS_COMMANDS: readonly Command[] = [
     examples: [['network leave shop anna --yes', 'its file stops working']],
     timeout: '2m',
     async run(session) {
-      const [network, laptop] = [session.word('network'), session.word('laptop')]
+      const network = session.word('network')
+      const laptop = session.word('laptop')
       const question = `Remove ${laptop} from ${network}?`
       if (!(await confirmed(session, `network leave ${network} ${laptop}`, question))) return 1
       return changeNetwork(session, 'network.leave', { laptop })

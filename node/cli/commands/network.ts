@@ -30,7 +30,8 @@ export const NETWORK_COMMANDS: readonly Command[] = [
       const subnet =
         session.text('subnet') ??
         usage('--subnet is missing', 'add one that no LAN uses: --subnet 10.77.0.0/16')
-      const [name, dryRun] = [session.word('name'), session.has('dryRun')]
+      const name = session.word('name')
+      const dryRun = session.has('dryRun')
       const params = {
         name,
         subnet,
@@ -84,7 +85,8 @@ export const NETWORK_COMMANDS: readonly Command[] = [
     examples: [['network delete shop --yes', 'hosts remove what they have set up for it']],
     timeout: '2m',
     async run(session) {
-      const [name, dryRun] = [session.word('network'), session.has('dryRun')]
+      const name = session.word('network')
+      const dryRun = session.has('dryRun')
       if (!(await confirmed(session, `network delete ${name}`, `Delete network ${name}?`))) return 1
       const network = await session.print('network', 'network.delete', {
         name,

@@ -44,7 +44,8 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
           .replaceAll(/[^a-z0-9]+/g, '-')
           .replaceAll(/^-+|-+$/g, '')
       checkName('--name', name)
-      const [{ logIn }, { loginFile, UNNAMED }] = [await import('../remote.ts'), await import('../logins.ts')]
+      const { logIn } = await import('../remote.ts')
+      const { loginFile, UNNAMED } = await import('../logins.ts')
       const login = session.words['mesh'] ?? (env['GODWIT_MESH'] || UNNAMED)
       const file = loginFile(env, login)
       await session.showItem(
@@ -124,7 +125,9 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     ],
     timeout: '10s',
     async run(session) {
-      const [role, scope, dryRun] = [session.text('role'), scopeOf(session), session.has('dryRun')]
+      const role = session.text('role')
+      const scope = scopeOf(session)
+      const dryRun = session.has('dryRun')
       const forMs = lifetimeOf(session)
       if ((role ?? scope ?? forMs) === undefined)
         usage('nothing to change: add --role, --project, --site, --mesh or --for')

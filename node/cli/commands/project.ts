@@ -76,7 +76,8 @@ export const PROJECT_COMMANDS: readonly Command[] = [
     examples: [['project delete retail --yes', 'its usage stays in the history']],
     timeout: '2m',
     async run(session) {
-      const [name, dryRun] = [session.word('project'), session.has('dryRun')]
+      const name = session.word('project')
+      const dryRun = session.has('dryRun')
       if (!(await confirmed(session, `project delete ${name}`, `Delete project ${name}?`))) return 1
       await session.print('project-detail', 'project.delete', { name, force: session.has('force'), dryRun })
       session.note(`project ${name} ${dryRun ? 'would be' : 'was'} deleted`)

@@ -220,7 +220,8 @@ function quorumLost(members: readonly HealthView[]) {
 
 async function transfer(session: Session): Promise<number> {
   const to = session.text('to') ?? usage('--to is missing: the new leader', 'godwit raft health')
-  const [group, dryRun] = [groupOf(session), session.has('dryRun')]
+  const group = groupOf(session)
+  const dryRun = session.has('dryRun')
   const shown = shownWithSites(await session.print('raft-transfer', 'raft.transfer', { group, to, dryRun }))
   if (dryRun) session.note(`${shown.to} would become the leader of ${group}, in place of ${shown.from}`)
   return 0

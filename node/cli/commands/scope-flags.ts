@@ -12,7 +12,8 @@ export const SCOPE_FLAGS = [
 
 /** Returns the scope that --project, --site or --mesh gives, or undefined if none of these flags is set. */
 export function scopeOf(session: Session): Scope | undefined {
-  const [project, site] = [session.text('project'), session.text('site')]
+  const project = session.text('project')
+  const site = session.text('site')
   if ((project ?? site) === undefined) return session.has('mesh') ? {} : undefined
   return session.has('mesh') ? usage('--mesh excludes --project and --site') : { project, site }
 }

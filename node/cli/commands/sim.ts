@@ -133,7 +133,8 @@ export const SIM_COMMANDS: readonly Command[] = ROWS.map((row) => ({
 
 function runQuestion(session: Session): Promise<number> {
   const { io, words } = session
-  const [peers, seeds] = [session.count('peers'), session.count('seeds')]
+  const peers = session.count('peers')
+  const seeds = session.count('seeds')
   if (peers !== undefined && words['file'] !== undefined)
     usage('the file says which peers there are: leave out --peers', 'godwit sim run --help')
   return simulate(session, {

@@ -41,7 +41,9 @@ export const SITE_PRICES: Command = {
 }
 
 async function prices(session: Session): Promise<number> {
-  const [site, file, hours = 1] = [session.words['site'], session.text('file'), session.count('hours')]
+  const site = session.words['site']
+  const file = session.text('file')
+  const hours = session.count('hours') ?? 1
   if (hours > 24) usage(`--hours ${hours}: write a number from 1 to 24`)
   if (file === undefined && session.text('unit') !== undefined) usage('--unit needs --file')
   if (file !== undefined) {

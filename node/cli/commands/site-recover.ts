@@ -46,7 +46,9 @@ export const SITE_RECOVER_COMMAND: Command = {
 }
 
 async function recover(session: Session): Promise<number> {
-  const [name, drill, force] = [session.word('site'), session.has('drill'), session.has('force')]
+  const name = session.word('site')
+  const drill = session.has('drill')
+  const force = session.has('force')
   const to =
     session.text('to') ?? usage('say where the VMs are to run', `godwit site recover ${name} --to SITE`)
   if (drill && force) usage('--drill takes nothing from the site, so it goes without --force')

@@ -69,7 +69,8 @@ export const SITE_RIGHTS_COMMANDS: readonly Command[] = [
 
 /** Returns the names of the sites that the command applies to. An undefined entry stands for the sites that join later. */
 async function subjects(session: Session, which: 'trusted' | 'limited'): Promise<(string | undefined)[]> {
-  const [name = '', except] = [session.words['site'], which === 'trusted' ? session.list('except') : []]
+  const name = session.words['site'] ?? ''
+  const except = which === 'trusted' ? session.list('except') : []
   if ([name !== '', session.has('all'), session.has('new')].filter(Boolean).length !== 1)
     usage('name one site, or add --all or --new', 'godwit site list')
   if (except.length > 0 && !session.has('all')) usage('--except goes with --all')
@@ -87,7 +88,8 @@ async function subjects(session: Session, which: 'trusted' | 'limited'): Promise
 }
 
 async function limit(session: Session): Promise<number> {
-  const [names, dryRun] = [await subjects(session, 'trusted'), session.has('dryRun')]
+  const names = await subjects(session, 'trusted')
+  const dryRun = session.has('dryRun')
   const question = `Limit ${names.map((name) => name ?? 'the sites that join later').join(', ')}?`
   const typed = session.has('all') ? '--all' : (names[0] ?? '--new')
   if (!(await confirmed(session, `site limit ${typed}`, question))) return 1
@@ -102,7 +104,9 @@ async function grant(session: Session): Promise<number> {
 }
 
 function grantOf(session: Session): Params<'site.grant'>['grant'] {
-  const [role, site, network] = [session.text('role'), session.text('site'), session.text('network')]
+  const role = session.text('role')
+  const site = session.text('site')
+  const network = session.text('network')
   if ([site, network, session.has('trusted')].filter(Boolean).length !== 1 || (role && !site))
     usage('give one of --site with its --role, --network and --trusted')
   if (site !== undefined) return { kind: 'role', site, role: (role ?? 'operator') as 'operator' }

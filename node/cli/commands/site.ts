@@ -89,7 +89,8 @@ export const SITE_COMMANDS: readonly Command[] = [
 ]
 
 async function witness(session: Session): Promise<number> {
-  const [site, peer] = [session.word('site'), session.words['peer'] ?? '']
+  const site = session.word('site')
+  const peer = session.words['peer'] ?? ''
   if (peer !== '' && session.has('remove'))
     usage('--remove takes no peer', `godwit site witness ${site} --remove`)
   if (peer === '' && !session.has('remove'))
@@ -100,7 +101,9 @@ async function witness(session: Session): Promise<number> {
 }
 
 async function overdraw(session: Session): Promise<number> {
-  const [name, typed, dryRun] = [session.word('site'), session.text('for'), session.has('dryRun')]
+  const name = session.word('site')
+  const typed = session.text('for')
+  const dryRun = session.has('dryRun')
   if (typed !== undefined && session.has('undo'))
     usage('--undo takes no --for', `godwit site overdraw ${name} --undo`)
   const forMs = session.has('undo') ? 0 : parseDuration(typed ?? '1h')

@@ -83,7 +83,8 @@ export const TOKEN_COMMANDS: readonly Command[] = [
     timeout: '10s',
     async run(session) {
       checkCompanions(session)
-      const [role = 'peer', scope] = [session.text('role'), scopeOf(session)]
+      const role = session.text('role') ?? 'peer'
+      const scope = scopeOf(session)
       const isForPage = role === 'viewer' && scope === undefined
       if (session.text('for') !== undefined && (role === 'peer' || isForPage))
         usage("--for ends an operator's rights; --expiry ends this token")

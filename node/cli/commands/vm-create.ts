@@ -351,7 +351,9 @@ async function synchronousRule(session: Session): Promise<object> {
 
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
-  const [images, blank, discs] = [session.list('image'), session.list('disk'), session.list('cdrom')]
+  const images = session.list('image')
+  const blank = session.list('disk')
+  const discs = session.list('cdrom')
   if (
     images.length + blank.length + session.list('volume').length === 0 &&
     !isOfProgram({ runtime: session.text('runtime') })

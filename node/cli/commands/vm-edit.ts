@@ -124,7 +124,8 @@ export function patchOf(before: Keys, after: Keys): Keys {
   const keys = [...new Set([...Object.keys(before), ...Object.keys(after)])]
   return Object.fromEntries(
     keys.flatMap((key) => {
-      const [old, now] = [before[key], after[key]]
+      const old = before[key]
+      const now = after[key]
       if (isDeepStrictEqual(old, now)) return []
       return [[key, isMap(old) && isMap(now) ? patchOf(old, now) : (now ?? null)]]
     }),

@@ -60,7 +60,8 @@ const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)
 
 /** One flag for each row of spec-options.ts. Switches and removable options also get a `--no-` flag. */
 export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
-  const [flag, { summary }] = [flagOf(key), option]
+  const flag = flagOf(key)
+  const { summary } = option
   if ('isSwitch' in option)
     return [
       { flags: `--${flag}`, summary },
@@ -169,7 +170,8 @@ export function withForwards(nics: readonly Nic[], forwards: readonly string[]):
  * here, because a spec holds text.
  */
 export async function userDataOf(session: Session): Promise<string | undefined> {
-  const [checked, raw] = [session.text('userData'), session.text('rawUserData')]
+  const checked = session.text('userData')
+  const raw = session.text('rawUserData')
   if (checked !== undefined && raw !== undefined) usage('give --user-data or --raw-user-data, not both')
   const file = checked ?? raw
   if (file === undefined) return undefined

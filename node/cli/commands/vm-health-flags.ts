@@ -41,7 +41,8 @@ type Rest = { readonly nics: Parameters<typeof whyUnreachable>[1]; readonly hasC
  * given.
  */
 export function healthOf(session: Session, { hasChecks, nics }: Rest): object | null | undefined {
-  const [first, checks] = [healthFlagOf(session), session.list('health')]
+  const first = healthFlagOf(session)
+  const checks = session.list('health')
   if (first === undefined) return undefined
   const given = KEYS.flatMap((key) => {
     const text = typed(session, key)

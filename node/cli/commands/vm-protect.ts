@@ -99,7 +99,8 @@ function changesOf(session: Session): Record<string, unknown> {
 }
 
 function replicasOf(session: Session): Record<string, unknown> {
-  const [replicas, remoteRpo] = [session.list('replica'), storedSpan(session.text('remoteRpo'))]
+  const replicas = session.list('replica')
+  const remoteRpo = storedSpan(session.text('remoteRpo'))
   const written = storedRpo(storedSpan(session.text('rpo')))
   const rpo = written === 'off' ? null : written
   if (session.values['replicas'] !== false)
@@ -122,7 +123,8 @@ async function protectSite(session: Session): Promise<number> {
 }
 
 async function protectVm(session: Session): Promise<number> {
-  const [name, failover] = [session.word('vm'), session.text('failover')]
+  const name = session.word('vm')
+  const failover = session.text('failover')
   const changes = changesOf(session)
   const reset = (['default', 'off'] as const).find((flag) => session.has(flag))
   checkKeep(session)

@@ -45,7 +45,9 @@ export const REPLICA_COMMANDS: readonly Command[] = [
 ]
 
 async function remove(session: Session): Promise<number> {
-  const [name, before, point] = [session.word('vm'), session.text('before'), session.text('point')]
+  const name = session.word('vm')
+  const before = session.text('before')
+  const point = session.text('point')
   if (before !== undefined && point !== undefined)
     usage('--before and --point each choose points: leave one out')
   const params = { name, point, beforeMs: before && momentOf('--before', before, session.io.nowMs()) }

@@ -83,14 +83,16 @@ export const VM_RESTORE_COMMANDS: readonly Command[] = [
 ]
 
 export function choiceOf(session: Session): Choice | undefined {
-  const [at, point] = [session.text('at'), session.text('point')]
+  const at = session.text('at')
+  const point = session.text('point')
   if (at === undefined) return point === undefined ? undefined : { point }
   if (point !== undefined) usage('--at and --point each name a point: leave one out')
   return { atMs: momentOf('--at', at, session.io.nowMs()) }
 }
 
 export async function restore(session: Session, choice: Choice, id?: string): Promise<number> {
-  const [name, as] = [id ?? session.word('vm'), session.text('as')]
+  const name = id ?? session.word('vm')
+  const as = session.text('as')
   const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`

@@ -160,7 +160,8 @@ async function removeOne(session: Session): Promise<number> {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
     const { vm } = answered.value
-    const [host, hostState] = [`${vm.site}/${vm.host}`, vm.hostState]
+    const host = `${vm.site}/${vm.host}`
+    const hostState = vm.hostState
     const isLost = !['alive', 'suspect', undefined].includes(hostState)
     if (isForced && isLost) session.note(`${host} is ${hostState}. ${afterForce(name, host)}`)
   }

@@ -74,7 +74,8 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     examples: [['volume delete data --yes', 'without a question']],
     timeout: '30s',
     async run(session) {
-      const [typed, dryRun] = [session.word('volume'), session.has('dryRun')]
+      const typed = session.word('volume')
+      const dryRun = session.has('dryRun')
       const volume = await nameInQuestion(session, 'volume', typed)
       if (!(await confirmed(session, `volume delete ${typed}`, `Delete volume ${volume} and its data?`)))
         return 1
@@ -92,7 +93,8 @@ function placeOf(typed: string): { name: string; site?: string } {
 
 async function create(session: Session): Promise<number> {
   const { parseSize } = await import('../../vm/spec-size.ts')
-  const [size, dryRun] = [session.text('size'), session.has('dryRun')]
+  const size = session.text('size')
+  const dryRun = session.has('dryRun')
   const sizeMiB =
     size === undefined
       ? size

@@ -86,7 +86,8 @@ function publicKeyOf(secret: KeyObject): string {
 }
 
 function keyIn(text: string): Key | undefined {
-  const [key, body] = [keyInLine(text), OPENSSH.exec(text)?.[1]]
+  const key = keyInLine(text)
+  const body = OPENSSH.exec(text)?.[1]
   if (key !== undefined) return { key }
   try {
     if (body !== undefined) return openSshKey(Buffer.from(body, 'base64'))
@@ -109,12 +110,17 @@ function openSshKey(bytes: Buffer): Key | undefined {
     return bytes.subarray(start, at)
   }
   // The file begins with the cipher, the KDF, the KDF's options, the number of keys (skipped) and the first public key.
-  const [cipher, , , blob] = [next(), next(), next(), next(4)]
+  const cipher = next()
+  next()
+  next()
+  const blob = next(4)
   const key = keyInLine(`ssh-ed25519 ${blob.toString('base64')}`)
   if (key === undefined) return undefined
   if (cipher.toString() !== 'none') return { key }
   // The private section has a length and two check numbers (skipped), then the algorithm, the public key and the seed.
-  const [, x, d] = [next(12), next().toString('base64url'), next().toString('base64url', 0, 32)]
+  next(12)
+  const x = next().toString('base64url')
+  const d = next().toString('base64url', 0, 32)
   return { key, secret: createPrivateKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x, d } }) }
 }
 

@@ -92,7 +92,8 @@ class Trial {
   }
 
   async run(): Promise<void> {
-    const [here, there] = [this.#here, this.#there]
+    const here = this.#here
+    const there = this.#there
     let step = `start a guest on ${fullName(here)}`
     try {
       this.#session.note(`starting the tiny guest ${this.#name}`)
@@ -185,7 +186,8 @@ class Trial {
   /** Removes everything that the test created. Each step is tried, even if earlier steps have failed. */
   async remove(): Promise<void> {
     this.#isRemoving = true
-    const [job, name] = [this.#job, this.#name]
+    const job = this.#job
+    const name = this.#name
     const steps: [what: string, next: string, remove: () => Promise<unknown>][] = [
       [`job ${job}`, `godwit job cancel ${job}`, () => this.#cancel()],
       [`VM ${name}`, `godwit vm delete ${name}`, () => this.#deleteVm()],

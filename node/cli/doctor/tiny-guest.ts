@@ -34,7 +34,8 @@ const DIGIT = [
 const LINE_END = [
   0xb0, 0x0a, 0xee,             // mov al, '\n'; out dx, al
 ]
-const [LOOP, JUMP] = [0xe2, 0xeb]
+const LOOP = 0xe2
+const JUMP = 0xeb
 
 /** Returns `code` followed by a jump back to its beginning. */
 const repeated = (code: readonly number[], jump: number): number[] => [...code, jump, 0x100 - code.length - 2]

@@ -20,7 +20,8 @@ export function changesSince(before: Draft | undefined, after: Draft): Differenc
     )
   const [old, now] = [before, after].map((draft) => new Map(Object.entries(draft?.sites ?? {})))
   const rows = Object.keys({ ...before?.sites, ...after.sites }).flatMap((site) => {
-    const [live, file] = [old?.get(site)?.values, now?.get(site)?.values]
+    const live = old?.get(site)?.values
+    const file = now?.get(site)?.values
     return at(
       site,
       live && file ? differences(live, file, 'site') : differences(null, file ? 'added' : 'removed', 'row'),
@@ -37,7 +38,8 @@ export function changesSince(before: Draft | undefined, after: Draft): Differenc
 function byLines(difference: Difference): Difference {
   const { file, live } = difference
   if (typeof live !== 'string' || typeof file !== 'string' || !file.includes('\n')) return difference
-  const [before, after] = [live.split('\n'), file.split('\n')]
+  const before = live.split('\n')
+  const after = file.split('\n')
   while (before.length > 0 && before[0] === after[0]) for (const lines of [before, after]) lines.shift()
   while (before.length > 0 && before.at(-1) === after.at(-1)) for (const lines of [before, after]) lines.pop()
   return { ...difference, live: before.join('\n') || null, file: after.join('\n') || null }

@@ -73,7 +73,8 @@ export function differences(
 ): Difference[] {
   if (isDeepStrictEqual(live ?? null, file ?? null)) return []
   if (isMap(live) && isMap(file)) {
-    const [before, after] = [new Map(Object.entries(live)), new Map(Object.entries(file))]
+    const before = new Map(Object.entries(live))
+    const after = new Map(Object.entries(file))
     return Object.keys({ ...file, ...live }).flatMap((each) =>
       differences(before.get(each), after.get(each), key === '' ? each : `${key}.${each}`, kind),
     )
@@ -159,7 +160,8 @@ const AT_ONCE = 8
  * failed item in the list, so every run reports the same mistake.
  */
 export async function mapAtOnce<T, R>(items: readonly T[], run: (item: T) => Promise<R>): Promise<R[]> {
-  const [begun, rest] = [[] as Promise<R>[], items.values()]
+  const begun = [] as Promise<R>[]
+  const rest = items.values()
   const work = async (): Promise<void> => {
     for (const item of rest) {
       begun.push(run(item))

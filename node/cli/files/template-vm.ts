@@ -65,7 +65,8 @@ export async function fromTemplate(
 }
 
 async function siteOf(session: Session): Promise<string> {
-  const [site, name] = [session.text('site'), session.text('host')]
+  const site = session.text('site')
+  const name = session.text('host')
   if (site === 'auto') usage('a template has values for each site: name one with --site')
   return (
     site ?? (name === undefined ? await session.get('status') : await session.get('peer.show', { name })).site

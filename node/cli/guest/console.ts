@@ -215,7 +215,8 @@ class Visitor {
     if (message.kind === 'skipped')
       this.#note(`[${humanBytes(message.bytes)} of output left out: the guest writes faster than this link]`)
     if (message.kind !== 'typist') return
-    const [before, now] = [this.#typist, message.isYou ? 'you' : message.name]
+    const before = this.#typist
+    const now = message.isYou ? 'you' : message.name
     this.#typist = now
     this.#takeInput()
     if (now !== before && (now !== 'you' || before !== undefined)) this.#sayTypist()

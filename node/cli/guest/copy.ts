@@ -13,8 +13,10 @@ import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
 const INSIDE = /^([\w-]+(?:\/[\w-]+)?):(\/.*)$/s
 
 export async function runCopy(session: Session): Promise<number> {
-  const [from, to] = [session.word('from'), session.word('to')]
-  const [source, target] = [INSIDE.exec(from), INSIDE.exec(to)]
+  const from = session.word('from')
+  const to = session.word('to')
+  const source = INSIDE.exec(from)
+  const target = INSIDE.exec(to)
   const [, name, path = ''] = source ?? target ?? []
   if ((source === null) === (target === null))
     usage(
@@ -72,7 +74,8 @@ async function copyOut(session: Session, ask: Ask, path: string, typed: string):
  * to replace anything with a folder.
  */
 async function renamesFor(from: string, to: string): Promise<[string, string][]> {
-  const [source, found] = [await lstat(from), await lstat(to).catch(() => undefined)]
+  const source = await lstat(from)
+  const found = await lstat(to).catch(() => undefined)
   if (found === undefined) return [[from, to]]
   if (!source.isDirectory())
     return found.isFile() || found.isSymbolicLink()
@@ -98,7 +101,8 @@ async function carry(
   role: 'receives' | 'sends',
 ): Promise<number> {
   const there = Promise.withResolvers<void>()
-  let [bytes, said] = [0, '']
+  let bytes = 0
+  let said = ''
   let joined: Splice | undefined
   tar.stderr.on('data', (part: Buffer) => (said = (said + String(part)).slice(0, 500)))
   tar.stdin.on('error', () => {})

@@ -50,7 +50,8 @@ export async function runExec(session: Session, words: readonly string[]): Promi
     return INTERRUPTED
   }
   if ('failure' in end) throw end.failure ?? (await lostPeer(session, ticket))
-  const [stdout, stderr] = [Buffer.concat(parts.out), Buffer.concat(parts.err)]
+  const stdout = Buffer.concat(parts.out)
+  const stderr = Buffer.concat(parts.err)
   const { code, isCut = false, signal } = end
   if (isCut) session.note(`warning: the end of the output is missing: a guest agent keeps the first 16 MiB`)
   if (session.isText) {

@@ -14,7 +14,9 @@ import { askForTicket, lostPeer, type Ticket, visit } from './visit.ts'
 const LIST_BYTES_MAX = 256 * 1024 ** 2
 
 export async function runFiles(session: Session, choice: Choice | undefined): Promise<number> {
-  const [action, to, path = '/'] = [session.word('action'), session.text('to'), session.words['guest-path']]
+  const action = session.word('action')
+  const to = session.text('to')
+  const path = session.words['guest-path'] ?? '/'
   if (action !== 'ls' && action !== 'get') usage(`${action} is neither ls nor get`)
   if (!path.startsWith('/'))
     usage(`a path in the guest begins with /, as in /etc/hosts; for Windows, / is C:\\`)

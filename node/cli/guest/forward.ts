@@ -47,7 +47,8 @@ export async function runForward(session: Session): Promise<number> {
 
 function portsOf(text: string): { local: number; port: number } {
   const [, near, far] = /^(?:(\d+):)?(\d+)$/.exec(text) ?? []
-  const [local, port] = [Number(near ?? far), Number(far)]
+  const local = Number(near ?? far)
+  const port = Number(far)
   if (local <= 65_535 && port >= 1 && port <= 65_535) return { local, port }
   return usage(`${text}: write a port of the guest, such as 5432, or LOCAL:PORT, such as 8080:80`)
 }

@@ -11,7 +11,8 @@ import { ANSWER_MS, lookUntilInterrupted } from '../output/watch.ts'
 const LOOK_MS = 500
 
 export async function followLogs(session: Session, lines: number): Promise<number> {
-  const [name, id] = [session.word('vm'), await lastingName(session)]
+  const name = session.word('vm')
+  const id = await lastingName(session)
   const printer = linePrinter(session)
   let after = ''
   const look = async (): Promise<'more' | void> => {

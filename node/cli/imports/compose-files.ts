@@ -41,7 +41,8 @@ function statOf(path: string): Stats | undefined {
 }
 
 function textsAt(top: string, bytesMax: number): TextFile[] | undefined {
-  const [names, files] = [[''], [] as TextFile[]]
+  const names = ['']
+  const files = [] as TextFile[]
   let bytes = 0
   for (const name of names) {
     const found = statSync(join(top, name))

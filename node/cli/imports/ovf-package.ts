@@ -46,7 +46,9 @@ export async function openOva(stream: ByteStream, work: WorkFiles): Promise<Sour
   // Finds a file by its extension, and skips the ._NAME files that macOS adds for every file.
   const named = (end: string): string | undefined =>
     files.keys().find((name) => name.toLowerCase().endsWith(end) && !basename(name).startsWith('._'))
-  let [count, roomBytes, hasEnd] = [0, OTHER_BYTES_MAX, false]
+  let count = 0
+  let roomBytes = OTHER_BYTES_MAX
+  let hasEnd = false
   const copyNext = async (): Promise<boolean> => {
     const { done, value } = await entries.next()
     if (done) {

@@ -61,7 +61,9 @@ export class WorkFiles {
    * @returns The path of the copy.
    */
   async copy(parts: Parts, bytesMax = IMAGE_BYTES_MAX): Promise<string> {
-    const [file, stream, room] = [await this.create(), new ByteStream(parts), Buffer.alloc(MIB)]
+    const file = await this.create()
+    const stream = new ByteStream(parts)
+    const room = Buffer.alloc(MIB)
     for (let length = await stream.readInto(room); length > 0; length = await stream.readInto(room)) {
       if (stream.position > bytesMax)
         refuse(`it unpacks to more than its limit of ${Math.ceil(bytesMax / MIB)} MiB`)

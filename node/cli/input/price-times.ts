@@ -9,7 +9,8 @@ type Cells = readonly string[]
 /** Each row's index in the hourly prices, or a text that says why the indexes cannot be determined. */
 type Placed = readonly number[] | string
 
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
+const HOUR_MS = 3_600_000
+const DAY_MS = 86_400_000
 const DATE = /(?<![\d:])(\d{1,4})([-./])\s?(\d{1,2})\2\s?(\d{2,4}|\d)(?![\d:])/
 const OFFSET = /\d:00(?::00(?:\.0+)?)?\s*(?:Z|UTC|GMT|(?:UTC|GMT)?([+-])(\d\d):?(\d\d)?)\s*$/
 /** The languages in which weekday names are recognised. */

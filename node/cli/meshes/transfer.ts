@@ -56,7 +56,8 @@ export async function transfer(here: Session): Promise<number> {
 async function between(ends: Ends, login: string): Promise<number> {
   const { here, there } = ends
   const { spec: shown, vm } = await here.get('vm.show', { name: here.word('vm') }, START_MS)
-  const [from, to] = [await here.get('status', {}, START_MS), await there.get('status', {}, START_MS)]
+  const from = await here.get('status', {}, START_MS)
+  const to = await there.get('status', {}, START_MS)
   const name = `${vm.site}/${vm.name}`
   if (from.mesh === to.mesh) usage(`${login} is the mesh of ${name}`, `godwit vm move ${name} --to SITE`)
   if (isOfProgram(shown)) usage(`${name} is run by a driver program, which keeps its data`)

@@ -96,7 +96,8 @@ async function fieldsOf(kind: string): Promise<string[]> {
 
 function sorted(items: readonly Item[], read: Reader, down: boolean): readonly Item[] {
   const compare = (a: Item, b: Item): number => {
-    const [x, y] = [read(a), read(b)]
+    const x = read(a)
+    const y = read(b)
     // Unknown values come last in either order.
     if (x === null || y === null) return Number(x === null) - Number(y === null)
     const order = typeof x === 'number' && typeof y === 'number' ? x - y : String(x).localeCompare(String(y))

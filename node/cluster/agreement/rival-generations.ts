@@ -81,7 +81,8 @@ export class RivalGenerations {
    * learnt of its registration yet. This rival is then registered instead.
    */
   #isAbandoned({ generation, member }: Registered, { name, role, state }: SiteGroup): boolean {
-    const [founder, nowMs] = [peerOf(member), this.#clock.nowMs()]
+    const founder = peerOf(member)
+    const nowMs = this.#clock.nowMs()
     const hasJoined = state.hosts[founder] !== undefined && !isUnheard(state, founder)
     if (role !== 'leader' || generation >= generationOf(state) || !hasJoined) this.#abandonedMs.delete(name)
     else if (!this.#abandonedMs.has(name)) this.#abandonedMs.set(name, nowMs)

@@ -165,7 +165,7 @@ export class Updater {
     yield* moveHome(this.#ports, moved)
     if (moved !== undefined) yield* this.#goOn({ moved: undefined })
     const endMs = clock.nowMs() + bakeMs
-    for (let [wellMs, answeredMs, crashes] = [clock.nowMs(), Infinity, 0]; ; yield* sleep(LOOK_MS)) {
+    for (let wellMs = clock.nowMs(), answeredMs = Infinity, crashes = 0; ; yield* sleep(LOOK_MS)) {
       const seen = yield* observe(this.#ports)
       let fault: Fault | undefined = 'why' in seen ? seen : undefined
       if ('status' in seen) {

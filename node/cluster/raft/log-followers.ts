@@ -75,7 +75,8 @@ export class LogFollowers {
         const found = this.#followers.get(ask.group)
         if (found === undefined) return reply(failed({ code: 'NOT_FOUND', what: 'group', name: ask.group }))
         if (knowledge.mayFollow(ask.group, from)) return found.answer(from, ask, reply)
-        const [what, isFinal] = [`the log of ${ask.group}`, knowledge.speaksFor(ask.group)]
+        const what = `the log of ${ask.group}`
+        const isFinal = knowledge.speaksFor(ask.group)
         reply(failed({ code: 'FORBIDDEN', what, peer: from, allowed: 'copies', isFinal }))
       },
     })

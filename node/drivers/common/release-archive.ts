@@ -30,7 +30,9 @@ export const packSteadyParts = (installed: string, to: string): Promise<string> 
  * @throws GodwitError IMAGE_INVALID
  */
 export async function packRelease(deb: string, scratch: string): Promise<string> {
-  const [tree, home, archive] = [join(scratch, 'tree'), join(scratch, 'home'), join(scratch, 'release.tar')]
+  const tree = join(scratch, 'tree')
+  const home = join(scratch, 'home')
+  const archive = join(scratch, 'release.tar')
   try {
     const name = (await run('dpkg-deb', '--field', deb, 'Package')).trim()
     if (name !== 'godwit') throw new Error(`it is the Debian package ${name}, and no release of Godwit`)

@@ -99,7 +99,8 @@ export class Container {
   }
 
   describe(): Machine {
-    const [{ epoch, spec, vm }, paused] = [this.#terms.record, this.#paused]
+    const { epoch, spec, vm } = this.#terms.record
+    const paused = this.#paused
     return {
       vm,
       epoch,

@@ -128,7 +128,8 @@ export class Containers {
     processes: Processes,
     onChange: (machine: Machine) => void = () => {},
   ): Container {
-    const [folder, disksFolder] = [this.folderOf(record.vm), this.#terms.disksFolderOf(record.vm)]
+    const folder = this.folderOf(record.vm)
+    const disksFolder = this.#terms.disksFolderOf(record.vm)
     return new Container({ folder, record, processes, disksFolder, onChange })
   }
 

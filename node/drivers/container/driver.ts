@@ -48,7 +48,8 @@ export function containerDriver(
   const work = new WorkInProgress()
   const handlers: ((event: MachineEvent) => void)[] = []
   const open = async (): Promise<Containers> => {
-    const [{ Containers }, { settingsOf }] = [await import('./containers.ts'), await import('./settings.ts')]
+    const { Containers } = await import('./containers.ts')
+    const { settingsOf } = await import('./settings.ts')
     return new Containers({
       folder,
       folders,

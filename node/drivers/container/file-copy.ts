@@ -168,7 +168,8 @@ async function resolveInside(
   path: string,
 ): Promise<{ path: string; kind: 'file' | 'folder' | undefined }> {
   const rest = stepsOf(path)
-  let [place, followed] = ['/', 0]
+  let place = '/'
+  let followed = 0
   for (let step = rest.shift(); step !== undefined; step = rest.shift()) {
     const next = join(place, step)
     const found = await lstat(root + next).catch(() => undefined)

@@ -115,7 +115,8 @@ function memberSteps(
   terms: PlanInputs,
 ): Step[] {
   const { command, emptying, sidecar, slot } = member
-  const [id, bundle] = [idOf(sidecar), bundleOf(sidecar)]
+  const id = idOf(sidecar)
+  const bundle = bundleOf(sidecar)
   const mounts = mountsOf(machine.spec, member).map((mount, at) => ({
     ...mount,
     source: mount.tmpfs ? undefined : `${id}.${at}`,
@@ -177,10 +178,8 @@ function mountSteps(
     ]
   if (text !== undefined) {
     const content = mount.expand === true ? expanded(text, command.env) : text
-    const [name, mode] = [
-      hash('sha256', `${sidecar} ${path}`).slice(0, 32),
-      mount.executable === true ? 0o755 : 0o644,
-    ]
+    const name = hash('sha256', `${sidecar} ${path}`).slice(0, 32)
+    const mode = mount.executable === true ? 0o755 : 0o644
     return [['text', source, isReadOnly, name, hash('sha256', `${mode} ${content}`), content, mode, uid, gid]]
   }
   if (folder === undefined) return []

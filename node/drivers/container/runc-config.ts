@@ -117,7 +117,8 @@ export function runcConfig(
  * its own cgroup below the VM's.
  */
 export function sharedLimits({ cpus, memoryMiB }: MachineConfig['spec']): (number | string)[] {
-  const [bytes, quota] = [memoryMiB * MIB, cpus * CPU_PERIOD_US]
+  const bytes = memoryMiB * MIB
+  const quota = cpus * CPU_PERIOD_US
   return Object.entries({
     'memory.max': bytes,
     'memory.swap.max': 0,

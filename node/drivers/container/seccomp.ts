@@ -42,7 +42,8 @@ const OF_SYSTEMS = `clone clone3 unshare setns mount umount2 pivot_root open_tre
  * module.
  */
 const FAMILIES = { unix: 1, inet: 2, inet6: 10, netlink: 16, packet: 17 }
-const [EPERM, ENOSYS] = [1, 38]
+const EPERM = 1
+const ENOSYS = 38
 /** Application containers may not use this flag, because in a new user namespace a process has every capability again. */
 const CLONE_NEWUSER = 0x1000_0000
 

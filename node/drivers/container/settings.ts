@@ -24,7 +24,8 @@ export async function settingsOf(
   disks: Disks,
   stores: SettingsStores,
 ): Promise<ContainerSettings> {
-  const [disk, file] = [disks.stateOf(vm)?.[slot], files[slot]]
+  const disk = disks.stateOf(vm)?.[slot]
+  const file = files[slot]
   const refusal = qemuFailure(
     name,
     `its ${slot === IMAGE_SLOT ? 'first disk' : `disk ${slot}`} is not the image of a container`,

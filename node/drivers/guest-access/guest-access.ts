@@ -216,7 +216,8 @@ export class GuestAccess {
     channel: Channel,
     note: Note,
   ): GuestStream {
-    const [key, nowMs] = [`${vm.id} ${port} ${who}`, this.#ports.clock.nowMs()]
+    const key = `${vm.id} ${port} ${who}`
+    const nowMs = this.#ports.clock.nowMs()
     if (nowMs >= (this.#quietUntilMs.get(key) ?? nowMs)) {
       if (this.#quietUntilMs.size >= GUESTS_NOTED_MAX) this.#quietUntilMs.clear()
       this.#quietUntilMs.set(key, nowMs + FORWARD_NOTED_MS)

@@ -48,6 +48,7 @@ export function localChannels(peer: PeerId, clock: Pick<Clock, 'after'>): [Chann
     arrivingBytes: () => 0,
   })
   const newPipe = (): Pipe => ({ early: [], sent: 0, received: 0 })
-  const [there, back] = [newPipe(), newPipe()]
+  const there = newPipe()
+  const back = newPipe()
   return [channel(back, there), channel(there, back)]
 }

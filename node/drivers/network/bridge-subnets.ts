@@ -44,7 +44,8 @@ export function strandedCards(here: End, there: End & { readonly host: string },
 }
 
 export function contains(subnet: string, address: string): boolean {
-  const [[base = '', prefix], [other = '']] = [subnet.split('/'), address.split('/')]
+  const [base = '', prefix] = subnet.split('/')
+  const [other = ''] = address.split('/')
   const family = isIPv6(base) ? 'ipv6' : 'ipv4'
   const list = new BlockList()
   list.addSubnet(base, Number(prefix), family)

@@ -99,7 +99,8 @@ export async function openProgram({
   }
 
   async function look(): Promise<void> {
-    const [asked, atMs] = [managed(), performance.now()]
+    const asked = managed()
+    const atMs = performance.now()
     if (asked.length === 0) return
     const reports = await program.inspect(asked.map(({ subject }) => subject))
     const isCurrent = (each: Workload): boolean =>

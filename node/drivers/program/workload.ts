@@ -96,7 +96,8 @@ export class Workload {
     return this.#unobserved(async () => {
       this.refuseIfAlive('started')
       if (compareEpochs(epoch, this.note.epoch) < 0) {
-        const [expected, found] = [printEpoch(epoch), printEpoch(this.note.epoch)]
+        const expected = printEpoch(epoch)
+        const found = printEpoch(this.note.epoch)
         throw new GodwitError({ code: 'STALE', what: `the epoch of ${spec.name}`, expected, found })
       }
       await this.#stopping?.call.catch(() => {})
@@ -164,7 +165,8 @@ export class Workload {
    * Otherwise this host would restart the workload before the site has recorded the new host.
    */
   migrate(spec: VmSpec, to: string): Promise<Disposable> {
-    const [moved, noted] = [Promise.withResolvers<Disposable>(), Promise.withResolvers<void>()]
+    const moved = Promise.withResolvers<Disposable>()
+    const noted = Promise.withResolvers<void>()
     this.#unobserved(async () => {
       if (!(await this.#can('migrate'))) throw this.#failure('it cannot move workloads')
       await this.#resize(spec)

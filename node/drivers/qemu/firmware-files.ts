@@ -74,7 +74,8 @@ const isWholeTpm = (state: Buffer): boolean => state.length > 10 && state.readUI
  * @throws GodwitError DATA_CORRUPT if the state is gone, because a new TPM would lack the keys of the guest's disks.
  */
 export async function checkTpm(folder: string): Promise<void> {
-  const [mark, path] = [join(folder, TPM_MARK), join(folder, TPM_FOLDER, TPM_FILE)]
+  const mark = join(folder, TPM_MARK)
+  const path = join(folder, TPM_FOLDER, TPM_FILE)
   if (!(await exists(mark)) || isWholeTpm(await readStart(path, TPM_STATE_BYTES_MAX))) return
   const copy = await readStart(join(folder, TPM_COPY), TPM_STATE_BYTES_MAX)
   if (isWholeTpm(copy)) return putTpm(folder, copy)

@@ -38,7 +38,8 @@ export const installedFirmware = ({ arch, secureBoot }: Pick<VmSpec, 'arch' | 's
  * @throws GodwitError TOOL_MISSING, which names the package to install.
  */
 export function requireFirmware(spec: Pick<VmSpec, 'arch' | 'secureBoot'>): Firmware {
-  const [installed, isArm] = [installedFirmware(spec), spec.arch === 'arm64']
+  const installed = installedFirmware(spec)
+  const isArm = spec.arch === 'arm64'
   if (installed !== undefined) return installed
   throw new GodwitError({
     code: 'TOOL_MISSING',

@@ -28,7 +28,8 @@ export function openGuestTransfer(
 ): GuestTransfer<DiskFile> {
   return {
     engine(vm) {
-      const [engine, cards] = [hypervisor.engineOf(vm), hypervisor.cardsOf(vm)]
+      const engine = hypervisor.engineOf(vm)
+      const cards = hypervisor.cardsOf(vm)
       return engine && { ...engine, ...(cards && { cards }) }
     },
     platform: (arch) => hypervisor.host.platform(arch),

@@ -240,7 +240,8 @@ export class Guest {
   }
 
   #holdOrder(): Order {
-    const [{ pid }, { path, qmp }] = [this.processes.guest, this.folder]
+    const { pid } = this.processes.guest
+    const { path, qmp } = this.folder
     return { folder: path, token: `${pid} `, pid, qmp, agent: this.folder.socket('agent') }
   }
 

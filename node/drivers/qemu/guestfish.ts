@@ -50,8 +50,9 @@ export class Guestfish {
   bytes(command: string): Promise<Buffer> {
     const read = async (): Promise<Buffer> => {
       this.#process.child.stdin.write(`${command}\necho ${this.#end}\n`)
-      const [parts, end] = [[] as Buffer[], `${this.#end}\n`]
-      for (let [bytes, tail] = [0, '']; tail !== end;) {
+      const parts = [] as Buffer[]
+      const end = `${this.#end}\n`
+      for (let bytes = 0, tail = ''; tail !== end;) {
         const part = (await this.#next()) ?? (await this.#fail())
         parts.push(part)
         tail = (tail + part.subarray(-end.length).toString('latin1')).slice(-end.length)

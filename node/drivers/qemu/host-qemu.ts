@@ -148,9 +148,11 @@ export class HostQemu {
    * upgraded, or a failed query is due for a retry.
    */
   #read(arch: Arch): Reading | undefined {
-    const [accelerator, program] = [this.#acceleratorOf(arch), identityOf(SYSTEMS[arch].program)]
+    const accelerator = this.#acceleratorOf(arch)
+    const program = identityOf(SYSTEMS[arch].program)
     if (accelerator === 'none' || program === undefined) return undefined
-    const [of, reading] = [`${accelerator} ${program}`, readings[arch]]
+    const of = `${accelerator} ${program}`
+    const reading = readings[arch]
     const isDue = reading?.result === 'failed' && performance.now() - reading.atMs > ASK_AGAIN_MS
     if (reading?.of !== of || isDue) readings[arch] = beginReading(accelerator, arch, of)
     return readings[arch]

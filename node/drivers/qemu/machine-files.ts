@@ -45,7 +45,8 @@ async function createFirmware(
   home: string,
   spec: QemuMachine['spec'],
 ): Promise<{ code: string; variables: string }> {
-  const [earlier, variables] = [folder.file(VARIABLES_FILE), join(home, VARIABLES_FILE)]
+  const earlier = folder.file(VARIABLES_FILE)
+  const variables = join(home, VARIABLES_FILE)
   const installed = requireFirmware(spec)
   const template = await realpath(installed.variables)
   const source = (await exists(variables)) ? variables : (await exists(earlier)) ? earlier : template

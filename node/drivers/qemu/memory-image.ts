@@ -97,10 +97,12 @@ export class MemoryImageWriter {
  */
 export async function* memoryStream(image: ImageContent): AsyncGenerator<Buffer> {
   const footer = await image.read(Math.max(0, image.bytes - FOOTER_BYTES), FOOTER_BYTES)
-  const [start, length] = [footer.readUIntBE(MAGIC.length, 6), footer.readUIntBE(MAGIC.length + 6, 6)]
+  const start = footer.readUIntBE(MAGIC.length, 6)
+  const length = footer.readUIntBE(MAGIC.length + 6, 6)
   if (!MAGIC.equals(footer.subarray(0, MAGIC.length)) || length > PARTS_BYTES_MAX) throw corrupt()
   const parts = await image.read(start, length)
-  let [at, position] = [0, 0]
+  let at = 0
+  let position = 0
   const next = (count: number): Buffer => {
     if (at + count > parts.length) throw corrupt()
     return parts.subarray(at, (at += count))
@@ -108,7 +110,8 @@ export async function* memoryStream(image: ImageContent): AsyncGenerator<Buffer>
   while (at < parts.length) {
     const head = next(HEAD_BYTES)
     const kinds = next(head.readUInt32BE(0))
-    const [layout, bytes] = [next(head.readUInt32BE(4)), next(head.readUInt32BE(8))]
+    const layout = next(head.readUInt32BE(4))
+    const bytes = next(head.readUInt32BE(8))
     const streamBytes = head.readUInt32BE(12)
     if (kinds.length > PART_RECORDS || streamBytes > PARTS_BYTES_MAX) throw corrupt()
     const all = await image.read(position, kinds.includes(1) ? kinds.length * BLOCK_BYTES : 0)

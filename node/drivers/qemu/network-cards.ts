@@ -19,7 +19,8 @@ export async function networkJoiner(
   { name, spec, vm }: QemuMachine,
   taps: Taps | undefined,
 ): Promise<string[]> {
-  const [cards, setns] = [[] as (number | string)[], SETNS[process.arch]]
+  const cards = [] as (number | string)[]
+  const setns = SETNS[process.arch]
   for (const [index, { network }] of spec.nics.entries()) {
     if (network === undefined) continue
     const refusal = (why: string): Error => qemuFailure(name, `network ${network}: ${why}`)

@@ -121,7 +121,8 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
     limitMs = COMMAND_MS,
   ): Promise<unknown> => {
     if (socket.destroyed) return Promise.reject(qemuFailure(vm, fault))
-    const [id, answer] = [nextId++, Promise.withResolvers<unknown>()]
+    const id = nextId++
+    const answer = Promise.withResolvers<unknown>()
     pending.set(id, answer)
     const line = `${JSON.stringify({ [how]: command, arguments: args, id })}\n`
     if (how === 'exec-oob') socket.write(line)

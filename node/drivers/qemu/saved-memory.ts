@@ -183,7 +183,9 @@ export async function resumeGuest(
 }
 
 async function load(guest: Guest, stores: Stores, image: string, onProgress: OnProgress): Promise<void> {
-  const [qmp, path, { name }] = [await guest.process.connected(), guest.folder.socket('memory'), guest.record]
+  const qmp = await guest.process.connected()
+  const path = guest.folder.socket('memory')
+  const { name } = guest.record
   const content = await openContent(stores, image)
   const feed = async (progressed: () => void): Promise<void> => {
     await setCapabilities(qmp, ['events'])

@@ -59,7 +59,9 @@ export function errorEnvelope(failure: Failure, peer: string): ErrorEnvelope {
     // An unknown code comes from a newer peer, so the code itself serves as the message.
     return { schema: SCHEMA, kind: 'error', code, exit: 1, message: code, peer, next: '', details }
   }
-  const [exit, message, next] = [exitOf(failure), describeFailure(failure), nextStep(failure) ?? '']
+  const exit = exitOf(failure)
+  const message = describeFailure(failure)
+  const next = nextStep(failure) ?? ''
   return { schema: SCHEMA, kind: 'error', code, exit, message, peer, next, details }
 }
 

@@ -114,7 +114,8 @@ function readPem(path: string): string {
 }
 
 function outOfDate({ validFrom, validTo }: X509Certificate, path: string, nowMs: number): string {
-  const [from, to] = [new Date(validFrom), new Date(validTo)]
+  const from = new Date(validFrom)
+  const to = new Date(validTo)
   const why =
     nowMs > to.getTime()
       ? `it expired at ${to.toISOString()}`

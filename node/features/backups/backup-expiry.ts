@@ -13,7 +13,8 @@ type Schedule = NonNullable<Backup['schedule']>
 /** The lifetime that means "keep for ever" in a backup's record. */
 const KEEP_MS_MAX = 2 ** 50
 
-const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000]
+const MINUTE_MS = 60_000
+const DAY_MS = 86_400_000
 
 /**
  * Returns the time at which the next backup is due.

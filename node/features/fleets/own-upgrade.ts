@@ -159,7 +159,8 @@ function* start(
   { bakeMs, deadlineMs, madeMs, revision, to }: Goal,
   how: Pick<Trial, 'holdsLevel' | 'phase'>,
 ): Routine {
-  const [record, trial] = [host.read(), { revision, madeMs, to, deadlineMs, bakeMs, ...how }]
+  const record = host.read()
+  const trial = { revision, madeMs, to, deadlineMs, bakeMs, ...how }
   const interrupted = record.trial
   if (interrupted === undefined || (how.phase === 'waiting' && isOutdatedBake(interrupted, revision)))
     yield* write(host, { ...record, trial: { ...trial, interrupted } })

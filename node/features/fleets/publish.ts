@@ -157,7 +157,8 @@ export function chooseHolders(
   without: readonly PeerId[],
 ): PeerId[] {
   const { state } = context.agreement.mesh
-  const [metered, heard] = [meteredSites(state.peers), heardOf(context, fleet)]
+  const metered = meteredSites(state.peers)
+  const heard = heardOf(context, fleet)
   const waveOf = (site: string): number =>
     Object.hasOwn(sites, site) ? (sites[site]?.wave ?? 0) : Number.MAX_SAFE_INTEGER
   return Object.values(state.sites)

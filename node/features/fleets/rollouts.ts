@@ -100,7 +100,8 @@ function* fetchSiteTables(context: Context): Routine {
 
 function baseOf(context: Context, name: string): Answer<'fleet.base'> {
   const { state } = context.agreement.mesh
-  const [fleet, heard] = [fleetNamed(state, name), [...heardOf(context, name)]]
+  const fleet = fleetNamed(state, name)
+  const heard = [...heardOf(context, name)]
   const newest = newestNumber(fleet)
   const highest = Math.max(
     newest,

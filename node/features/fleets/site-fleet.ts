@@ -95,8 +95,10 @@ const fleetNames = ({ agreement: { mesh, site } }: Context): string[] =>
 
 function* look(own: Memory): Routine<Rest> {
   const { mesh, site } = own.context.agreement
-  const [fleet, listed] = [fleetAt(site.state, own.name), fleetNamed(mesh.state, own.name)]
-  const [target, all] = [targetOf(fleet.head), placedIn(site.state, fleet)]
+  const fleet = fleetAt(site.state, own.name)
+  const listed = fleetNamed(mesh.state, own.name)
+  const target = targetOf(fleet.head)
+  const all = placedIn(site.state, fleet)
   const isKnown = listed === undefined || (yield* followMesh(own, listed, fleet))
   const { next, refused, target: offer } = (isKnown && own.offer) || {}
   for (const host of all.length > 0 ? all.map(({ vm }) => vm.host) : [undefined])

@@ -72,7 +72,8 @@ function find({ agreement, config }: Context, name: string): SiteFleet {
 }
 
 function show({ agreement, config }: Context, fleet: SiteFleet): FleetSite {
-  const [{ state: site }, { failed: last, report }] = [agreement.site, fleet.head]
+  const { state: site } = agreement.site
+  const { failed: last, report } = fleet.head
   const { revision = 0, state = 'fetching', target = 0, why = '' } = report ?? {}
   return {
     name: fleet.name,

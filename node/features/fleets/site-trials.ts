@@ -93,7 +93,8 @@ export class Trials {
    */
   measure(all: readonly Placed[], count: number): void {
     const { observation, ports } = this.#context
-    const [before, nowMs] = [this.#cpu, ports.clock.nowMs()]
+    const before = this.#cpu
+    const nowMs = ports.clock.nowMs()
     if (count === before.count && nowMs - before.atMs < LOAD_MS) return
     this.#cpu = { count, atMs: nowMs, used: new Map() }
     let load = count === before.count ? 0 : NaN
@@ -101,7 +102,8 @@ export class Trials {
       const seen = observation.sample(vm.host)
       const seconds =
         seen?.sample.vms.find(({ id, state }) => id === vm.id && state === 'running')?.cpuSeconds ?? NaN
-      const [now, was] = [{ seconds, atMs: nowMs - (seen?.ageMs ?? 0) }, before.used.get(vm.id)]
+      const now = { seconds, atMs: nowMs - (seen?.ageMs ?? 0) }
+      const was = before.used.get(vm.id)
       this.#cpu.used.set(vm.id, now)
       const share =
         was && now.atMs - was.atMs > LOAD_MS / 2

@@ -38,7 +38,8 @@ export const leadingOf = (fleet: MeshFleet): ListedRevision | undefined =>
  * report the fleet.
  */
 export function survey(context: Context, fleet: MeshFleet): Survey {
-  const [listed, candidate] = [leadingOf(fleet), candidateOf(fleet)]
+  const listed = leadingOf(fleet)
+  const candidate = candidateOf(fleet)
   const revision = listed && revisionsOf(context).peek(listed)
   const heard = heardOf(context, fleet.name)
   const rows = new Map(Object.entries(revision?.sites ?? {}))
@@ -76,7 +77,8 @@ export function heardOf(
   const known = fleetNamed(mesh.state, fleet)
   const due = (known && leadingOf(known)?.number) ?? 0
   const hear = (site: string): Heard => {
-    const [peers, digest] = [admittedOf(mesh.state.peers, site), observation.digest(site)?.digest]
+    const peers = admittedOf(mesh.state.peers, site)
+    const digest = observation.digest(site)?.digest
     const report = digest?.fleets?.find(({ name }) => name === fleet)
     // A peer counts as answering until it is known to be gone. Otherwise this peer, right after its start, would treat
     // all sites as cut off and end a wave without them.

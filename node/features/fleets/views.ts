@@ -19,7 +19,8 @@ export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))
 
 export function showFleet(context: Context, fleet: MeshFleet): FleetStatus {
-  const [found, candidate] = [survey(context, fleet), candidateOf(fleet)]
+  const found = survey(context, fleet)
+  const candidate = candidateOf(fleet)
   const sites = found.sites.map((site) => showSite(context, fleet, site))
   const members = sites.filter(({ state }) => state !== 'removed' && state !== 'pruned')
   const count = (is: (site: FleetSiteView) => boolean): number => members.filter(is).length

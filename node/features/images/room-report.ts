@@ -101,7 +101,8 @@ function* storeItems({ config, ports, retention }: Context): Routine<(pool: stri
   const dropped = pruned.flatMap(({ drops, id }) => (drops ? id : []))
   const { isOlder, newest } = retention.pointImages()
   const ofPoints = ports.manifests.list().filter((image) => isOlder(image) || newest.has(image))
-  const [afterPrune, withoutPoints] = [yield* without(dropped), yield* without([...dropped, ...ofPoints])]
+  const afterPrune = yield* without(dropped)
+  const withoutPoints = yield* without([...dropped, ...ofPoints])
   return (pool) => {
     const unused = afterPrune[pool]?.unusedBytes ?? 0
     const { bytes = 0, unusedBytes: freed = 0 } = withoutPoints[pool] ?? {}

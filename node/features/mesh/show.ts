@@ -427,7 +427,8 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const peersAsleep = peers.filter(({ state }) => state === 'asleep').length
   const reachable = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
-  const [{ state: mesh }, { unconfirmed }] = [context.agreement.mesh, context.authority]
+  const { state: mesh } = context.agreement.mesh
+  const { unconfirmed } = context.authority
   const rootGuests = context.vms.rootGuests()
   const traffic = context.traffic.thisMonth()
   return {

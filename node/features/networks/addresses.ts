@@ -121,7 +121,8 @@ export const networksIn = (vm: { readonly spec: string }): string[] =>
  */
 export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] =>
   networksIn(vm).filter((name) => {
-    const [held, network] = [vm.addresses?.find((each) => each.name === name), networkNamed(mesh, name)]
+    const held = vm.addresses?.find((each) => each.name === name)
+    const network = networkNamed(mesh, name)
     if (held === undefined || network === undefined) return held === undefined
     const { address, serial } = held
     const own = site.pool?.issued[network.id]?.[address]
@@ -132,7 +133,8 @@ export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] 
 function nextIssue(context: Context, name: string): Outcome<Issue> {
   const { agreement, config } = context
   const mesh = agreement.mesh.state
-  const [network, pool] = [networkNamed(mesh, name), openPool(agreement.site.state, mesh)]
+  const network = networkNamed(mesh, name)
+  const pool = openPool(agreement.site.state, mesh)
   if (network === undefined)
     return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
   if (!isOnNetwork(mesh, config.identity.site, network.id))

@@ -40,7 +40,8 @@ const PATHS = {
 
 export function diagnose(findings: Findings): NetworkCheck {
   const { atSource, atTarget, network, source, target } = findings
-  const [near, far] = [atSource.ok ? atSource.value : undefined, atTarget.ok ? atTarget.value : undefined]
+  const near = atSource.ok ? atSource.value : undefined
+  const far = atTarget.ok ? atTarget.value : undefined
   const legs = [[near?.guest], [far?.port, far?.ping]].map(
     (echoes) => echoes.find((each) => each && each.state !== 'silent')?.rttMs ?? 0,
   )
@@ -77,7 +78,8 @@ function answerOf({ from, network, to }: Ends, all: Iterable<Hop>): NetworkCheck
 
 function* hopsOf(findings: Findings): Generator<Hop, void, void> {
   const { atSource, atTarget, nameOf, network, source, target } = findings
-  const [here, there] = [nameOf(source.host), nameOf(target.host)]
+  const here = nameOf(source.host)
+  const there = nameOf(target.host)
   for (const { name, running } of [source, target])
     if (running === false) yield ['stopped', name, `does not run: godwit vm show ${name}`]
   if (!atSource.ok) return yield hostHop(here, atSource.failure)
@@ -118,7 +120,8 @@ function guestHop({ nameOf, port, protocol, target }: Findings, found: Answer<'n
     target.name,
     `${target.address} on ${nameOf(target.host)} ${text}`,
   ]
-  const [state, named] = [found.port?.state, `port ${port}/${protocol}`]
+  const state = found.port?.state
+  const named = `port ${port}/${protocol}`
   if (state === 'open') return hop('ok', `has ${named} open`)
   if (state === 'closed') return hop('closed', `has ${named} closed`)
   if (found.ping?.state !== 'open')

@@ -91,7 +91,8 @@ export const findNetwork = ({ agreement }: Context, typed: string): MeshNetwork 
   must(findInMesh('network', typed, networksOf(agreement.mesh.state)))
 
 export function showNetwork({ agreement }: Context, network: MeshNetwork): NetworkView {
-  const [{ blockSize, id, name, subnet }, mesh] = [network, agreement.mesh.state]
+  const { blockSize, id, name, subnet } = network
+  const mesh = agreement.mesh.state
   const pool = openPool(agreement.site.state, mesh)
   return {
     id,

@@ -29,7 +29,8 @@ export function findTarget(
   typed: string,
   site = config.identity.siteName,
 ): Outcome<{ name: string; vm?: VmId }> {
-  const [cards, name] = [routing.cardsOf(network.id), withoutDomain(typed)]
+  const cards = routing.cardsOf(network.id)
+  const name = withoutDomain(typed)
   if (cards.some(({ services }) => services.includes(name))) return ok({ name })
   const found = find(
     `VM or service of network ${network.name}`,

@@ -179,7 +179,8 @@ function freeName(network: MeshNetwork): string {
 
 /** Returns notes that explain why clients of a published port would get no answer. */
 function portNotes({ routing }: Context, network: MeshNetwork, published: EntryPort): string[] {
-  const [cards, { name, protocol, targetPort: port }] = [routing.cardsOf(network.id), published]
+  const cards = routing.cardsOf(network.id)
+  const { name, protocol, targetPort: port } = published
   const rules = { ...network, tags: { ...tagsOf(network, cards), lan: [UNISSUED.address] } }
   const targets = targetsOf(published, cards)
   const denied = targets.find(

@@ -31,7 +31,8 @@ function showDevices({ agreement, config: { identity }, observation, ports }: Co
     const has = id === identity.peer ? ports.drivers.abilities() : sample?.abilities
     const vms = vmsAt(state, id)
     return Object.entries(devices).map(([name, address]): DeviceView => {
-      const [fault, holder] = [faultAmong([name], has), vms.find((vm) => holds(vm, name))]
+      const fault = faultAmong([name], has)
+      const holder = vms.find((vm) => holds(vm, name))
       return {
         name,
         site: identity.siteName,

@@ -43,7 +43,8 @@ export function* withLoad(
   load: SiteLoad | undefined = context.balance.load,
 ): Generator<void, Snapshot> {
   const { agreement, ports } = context
-  const [site, nowMs] = [agreement.site.state, ports.clock.wallMs()]
+  const site = agreement.site.state
+  const nowMs = ports.clock.wallMs()
   const past = withPast(site, agreement.mesh.state, nowMs)
   if (load === undefined) return yield* mapVms(snapshot, past)
   const length = lengthOf(load)

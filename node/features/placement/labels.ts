@@ -67,7 +67,8 @@ function* label(
  */
 function* newBreaches(context: Context, changed: SiteState['hosts'][string]): Generator<void, string[]> {
   const { state } = context.agreement.site
-  const [all, hosts] = [Object.values(state.vms), hostsWithoutLoad(context)]
+  const all = Object.values(state.vms)
+  const hosts = hostsWithoutLoad(context)
   const own = all.filter(({ host }) => host === changed.id)
   const vms = [...new Set([...own, ...fellowsOf(own, all)])]
   const before = new Set((yield* findingBreaches(vms, hosts)).map(warningOf))

@@ -26,7 +26,8 @@ export const PROOFS = {
  * it after the download and before the point is recorded.
  */
 export function* demandProof(context: Context, host: PeerId, point: Point): Routine {
-  const [{ state }, { site }] = [context.agreement.mesh, context.config.identity]
+  const { state } = context.agreement.mesh
+  const { site } = context.config.identity
   if (isTrusted(state, host) || state.peers[host]?.site === site) return
   const images = [...new Set(imagesIn(point))].filter((image) => context.ports.manifests.has(image))
   const { proofs } = yield* ask(context, host, 'point.prove', { images }, { isPatient: true })

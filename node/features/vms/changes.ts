@@ -285,7 +285,8 @@ export function siteRefuses(
   vm: SiteVm,
   text: string,
 ): Failure | undefined {
-  const [before, spec] = [specOf(vm), specOf({ spec: text })]
+  const before = specOf(vm)
+  const spec = specOf({ spec: text })
   const place = { site: config.identity.site, host: vm.host, hosts: site.state.hosts }
   return (
     site.lacks(levelOfSpec(spec)) ??

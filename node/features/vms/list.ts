@@ -115,7 +115,8 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
 
 /** Returns the view of a VM from the local copy of another site's log. */
 export function showLastSeen(context: Context, site: string, vm: SiteVm, ageMs: number): VmView {
-  const [{ host, id, name, wanted }, { cpus, memoryMiB, labels }] = [vm, agreedSpec(vm)]
+  const { host, id, name, wanted } = vm
+  const { cpus, memoryMiB, labels } = agreedSpec(vm)
   return {
     ...UNREPORTED,
     id,

@@ -75,7 +75,8 @@ function plugsOf(
   const m = moves.activeMove(vm)
   if (m !== undefined) refuse({ code: 'ILLEGAL_STATE', vm: name, state: 'moving', wanted: 'changed' })
   if (!vms.isAsGranted(vm)) refuse({ code: 'BUSY', vm: name, by: 'a start or stop of its guest' })
-  const [started, state] = [vms.startedSpec(vm), ports.drivers.disks.stateOf(vm)]
+  const started = vms.startedSpec(vm)
+  const state = ports.drivers.disks.stateOf(vm)
   const plugs =
     started === undefined || state === undefined
       ? { why: 'an older version has started it' }

@@ -73,7 +73,8 @@ function mayWish(
   { agreement, config, moves, pairs, unconfirmedGrants, vms }: Context,
   { id }: SiteVm,
 ): boolean {
-  const [record, grant] = [agreement.site.state.vms[id], vms.grantOf(id)]
+  const record = agreement.site.state.vms[id]
+  const grant = vms.grantOf(id)
   if (record?.host !== config.identity.peer || grant === undefined || record.deleting) return false
   const isLeaving = (record.move ?? moves.activeMove(id) ?? vms.promisedTo(id)) !== undefined
   return (

@@ -187,13 +187,15 @@ export class HostVolumes {
 
   #forHolder(vm: SiteVm): Chore[] {
     const { agreement, drivers, isUnconfirmed, self, vms } = this.#ports
-    const [grant, holder] = [vms.grantOf(vm.id), { vm: vm.id, epoch: vm.epoch }]
+    const grant = vms.grantOf(vm.id)
+    const holder = { vm: vm.id, epoch: vm.epoch }
     const isGranted =
       grant?.spec === vm.spec && grant.deleting === vm.deleting && compareEpochs(grant.epoch, vm.epoch) === 0
     if (!isGranted || vm.host !== self || vm.move !== undefined) return []
     return volumesOf(vm).flatMap((held): Chore[] => {
       const name = held.volume
-      const [disk, record] = [volumeDisk(specOf(vm), name), recordNamed(agreement.site.state, name)]
+      const disk = volumeDisk(specOf(vm), name)
+      const record = recordNamed(agreement.site.state, name)
       if (disk === undefined || isUnconfirmed(vm.id)) return []
       if (isLeaving(vm, name))
         return this.isInUse(vm.id, disk.slot)

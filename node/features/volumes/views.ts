@@ -114,7 +114,8 @@ export function findLostVolumes(context: Context): Lost[] {
 /** @throws GodwitError NOT_FOUND */
 export function showVolume(context: Context, name: string): VolumeView {
   const { state } = context.agreement.site
-  const [vm, record] = [holderOf(state, name), recordNamed(state, name)]
+  const vm = holderOf(state, name)
+  const record = recordNamed(state, name)
   const held = volumeIn(vm, name)
   if (!vm || !held) return showRecord(context, record ?? refuse({ code: 'NOT_FOUND', what: 'volume', name }))
   const { mount = null, readOnly = false, slot = null } = volumeDisk(specOf(vm), name) ?? {}

@@ -31,7 +31,8 @@ async function send({ from, server, to }: MailTerms, message: AlertMessage): Pro
   const { createTransport } = await import('nodemailer')
   const url = new URL(server)
   const secure = url.protocol === 'smtps:'
-  const [user, pass] = [unescaped(url.username), unescaped(url.password)]
+  const user = unescaped(url.username)
+  const pass = unescaped(url.password)
   // STARTTLS is off by default on loopback, because a host's own mail server usually has a self-signed certificate.
   const isPlain =
     !secure && (url.searchParams.get('starttls') ?? (isLoopback(url.hostname) ? 'off' : '')) === 'off'

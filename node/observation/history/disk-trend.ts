@@ -16,7 +16,8 @@ type Observed = {
 /** Returns the growth in bytes per ms and the period observed, or undefined if there are too few points. */
 export function growthOf({ stepMs, used }: Observed): { perMs: number; spanMs: number } | undefined {
   const known = Array.from(used).flatMap((value, at) => (Number.isNaN(value) ? [] : [{ at, value }]))
-  const [first, last] = [known[0], known.at(-1)]
+  const first = known[0]
+  const last = known.at(-1)
   if (first === undefined || last === undefined || known.length < POINTS_MIN) return undefined
   const slopes = known.flatMap((a, index) =>
     known.slice(index + 1).map((b) => (b.value - a.value) / (b.at - a.at)),

@@ -70,7 +70,8 @@ function vmValues(before: VmCounters | undefined, now: VmCounters, seconds: numb
 const ratesOf =
   <T extends object>(before: T | undefined, now: T, seconds: number) =>
   (counter: keyof T): number => {
-    const [from, to] = [before?.[counter], now[counter]]
+    const from = before?.[counter]
+    const to = now[counter]
     if (typeof from !== 'number' || typeof to !== 'number' || seconds <= 0) return Number.NaN
     return (to >= from ? to - from : to) / seconds
   }

@@ -67,7 +67,8 @@ export function usedIn(
   guest?: Pick<VmCounters, 'cpus' | 'memoryMiB'>,
   values?: Values,
 ): UsageRow {
-  const [hours, { cpus = 0, memoryMiB = 0 } = {}] = [ms / HOUR.ms, guest]
+  const hours = ms / HOUR.ms
+  const { cpus = 0, memoryMiB = 0 } = guest ?? {}
   const measured = (measure: Measure): number => values?.[MEASURES.indexOf(measure)] || 0
   const perHour = {
     runningHours: guest === undefined ? 0 : 1,

@@ -57,7 +57,8 @@ const UNUSUAL = { factor: 2, points: 10 }
 export function habitsOf(vm: Habits): Habit[] | undefined {
   const cpu = known(vm.cpu)
   if (cpu.length < HOURS_MIN) return undefined
-  const [percent, days] = [Math.max(...cpu), Math.round(cpu.length / DAY)]
+  const percent = Math.max(...cpu)
+  const days = Math.round(cpu.length / DAY)
   const isSilent = known(vm.sent).every((bytes) => bytes <= IDLE.sentBytesPerSecond)
   if (isSilent && (percent * vm.cpus) / 100 <= IDLE.cores)
     return [{ finding: 'idle', resource: 'cpu', percent, days }]
@@ -103,7 +104,8 @@ function unusual(resource: Habit['resource'], hours: Hours = []): Habit | undefi
   const [percent = 0, ...week] = days.map((day) =>
     Math.round(day.reduce((sum, each) => sum + each) / day.length),
   )
-  const [low, high] = [Math.min(...week), Math.max(...week)]
+  const low = Math.min(...week)
+  const high = Math.max(...week)
   const isFarAbove = (a: number, b: number): boolean => a >= UNUSUAL.factor * b && a - b >= UNUSUAL.points
   // A drop counts only for CPU, because every restart of a guest frees its memory.
   if (!isFarAbove(percent, high) && !(resource === 'cpu' && isFarAbove(low, percent))) return undefined

@@ -56,7 +56,8 @@ export class Spans {
 
   sawFleets(fleets: readonly MeshFleet[], isLeader: boolean, nowMs: number): void {
     for (const fleet of fleets) {
-      const [before, key] = [this.#fleets.get(fleet.name), `wave ${fleet.name}`]
+      const before = this.#fleets.get(fleet.name)
+      const key = `wave ${fleet.name}`
       if (before === undefined || placeOf(before) !== placeOf(fleet)) {
         if (isLeader) this.#end(key, nowMs)
         const candidate = candidateOf(fleet)
@@ -76,7 +77,8 @@ export class Spans {
    * duration.
    */
   #sawSite({ fleet, revision, state, why }: EventParams<'fleet-site'>, atMs: number): void {
-    const [key, listed] = [`site ${fleet}`, numbered(this.#fleets.get(fleet), revision)]
+    const key = `site ${fleet}`
+    const listed = numbered(this.#fleets.get(fleet), revision)
     this.#end(key, atMs)
     if (listed === undefined) return
     const span = this.#child(subjectOf(listed), `site ${state}`, atMs, {

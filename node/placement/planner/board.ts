@@ -131,11 +131,9 @@ export class Board {
 
   /** Moves a piece, and `back` in its place, if they fit one after the other and the budget of moves allows it. */
   tryMove(piece: Piece, to: Host, back?: Piece): boolean {
-    const [mark, from, movesMax] = [
-      this.trail.length,
-      piece.host as Host,
-      Math.max(this.moved, this.policy.movesMax),
-    ]
+    const mark = this.trail.length
+    const from = piece.host as Host
+    const movesMax = Math.max(this.moved, this.policy.movesMax)
     const go = (one: Piece, host: Host): boolean => {
       const isPossible = this.fits(one, host) && !this.keepsFailing(one, host)
       if (isPossible) this.move(one, host)

@@ -163,7 +163,8 @@ class Leveller {
     while (!board.work.isSpent) {
       const change = yield* this.#findChange(hopes)
       if (change === undefined) break
-      const [{ back, piece, to }, mark] = [change, board.trail.length]
+      const { back, piece, to } = change
+      const mark = board.trail.length
       const isRisky = keepsRoute && (piece.host !== piece.home || back?.host !== back?.home)
       if (board.tryMove(piece, to, back) && (!isRisky || (yield* board.route())) && (yield* this.#guard()))
         continue
@@ -238,7 +239,9 @@ class Leveller {
   }
 
   #maySwap(piece: Piece, back: Piece, memoryMiB: number, cpus: number): boolean {
-    const [board, from, to] = [this.#board, piece.host as Host, back.host as Host]
+    const board = this.#board
+    const from = piece.host as Host
+    const to = back.host as Host
     const holds = (host: Host, sign: number): boolean =>
       host.memoryMiB + sign * memoryMiB <= host.limit.memoryMiB && host.cpus + sign * cpus <= host.limit.cpus
     if (!this.#mayMove(back) || !holds(to, 1) || !holds(from, -1)) return false
@@ -258,7 +261,8 @@ class Leveller {
 
   /** Whether a move or swap does no harm to the goals that rank above evenness. */
   #isHarmless(piece: Piece, to: Host, back?: Piece): boolean {
-    const [board, from] = [this.#board, piece.host as Host]
+    const board = this.#board
+    const from = piece.host as Host
     if (board.keepsFailing(piece, to) || pointsOf(piece, to) < pointsOf(piece, from)) return false
     return (
       (back === undefined || pointsOf(back, from) >= pointsOf(back, to)) &&

@@ -27,7 +27,8 @@ const COMPARED_MAX = 8
  * moves.
  */
 export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): Search<boolean> {
-  const [mark, order] = [board.trail.length, largestFirst(pieces)]
+  const mark = board.trail.length
+  const order = largestFirst(pieces)
   const untried: Host[][] = []
   const endAt = board.work.done + WORK_MAX
   for (let depth = 0, retreats = 0; depth >= 0 && retreats <= RETREATS_MAX;) {

@@ -23,7 +23,8 @@ export function* findHosts(board: Board): Search {
   const needy = board.pieces.filter(({ host }) => host?.isLeft ?? true)
   const isHeld = ({ host, stays }: Piece): boolean => stays !== undefined && host?.state === 'draining'
   const isGuarded = ({ host }: Piece): boolean => host === undefined && board.policy.keepsSpare
-  const [held, guarded] = [needy.filter(isHeld), needy.filter(isGuarded)]
+  const held = needy.filter(isHeld)
+  const guarded = needy.filter(isGuarded)
   const others = needy.filter((piece) => !isHeld(piece) && !isGuarded(piece))
   const stranded = yield* waking(board, 'hosts', () => fitMost(board, others, byScore(board), byShape(board)))
   for (const piece of guarded) {

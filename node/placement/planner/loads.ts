@@ -97,7 +97,10 @@ class Resource {
     const limit = this.#policy.moveAbove * capacity
     this.#work.add(2)
     if (own.peak + plus.peak <= limit) return 0
-    const [weights, base, more, less] = [this.#weights, own.values, plus.values, minus.values]
+    const weights = this.#weights
+    const base = own.values
+    const more = plus.values
+    const less = minus.values
     let excess = this.#aheadHours * counted(own.lasting + plus.lasting - minus.lasting, limit, capacity)
     for (let at = 0; at < weights.length; at++) {
       const load = (base[at] as number) + (more[at] as number) - (less[at] as number)
@@ -118,7 +121,8 @@ class Resource {
   }
 
   #ofValues(all: Float32Array | undefined): Line {
-    const [steps, recent] = [this.#weights.length, this.#lastingSteps]
+    const steps = this.#weights.length
+    const recent = this.#lastingSteps
     if (all === undefined || all.length < steps) return this.#none
     const values = all.length === steps ? all : all.subarray(-steps)
     // The sustained load is the lower quartile of the recent values, so that a short dip does not end it.

@@ -111,7 +111,8 @@ export function* weighing(snapshot: Snapshot, policy: Policy, vm: string): Searc
  * that was tried, it is assumed for the untried hosts too.
  */
 function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
-  const [guard, able] = [yield* spareGuard(board), byScore(board)(piece)]
+  const guard = yield* spareGuard(board)
+  const able = byScore(board)(piece)
   const needed: Host[] = []
   for (const host of able.slice(0, SPARE_TRIES_MAX)) {
     board.move(piece, host)

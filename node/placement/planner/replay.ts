@@ -35,7 +35,8 @@ export function* replaying(
   { isOpen, movesPerDay = Infinity }: Limits = {},
 ): Search<Replay> {
   const { stepMs = HOUR_MS } = snapshot
-  const [hours, window] = [stepMs / HOUR_MS, Math.ceil(policy.windowMs / stepMs)]
+  const hours = stepMs / HOUR_MS
+  const window = Math.ceil(policy.windowMs / stepMs)
   const replay: Replay = {
     steps: [],
     moves: 0,
@@ -44,7 +45,9 @@ export function* replaying(
     overloadedHours: 0,
     asleepHours: 0,
   }
-  let [site, wanted, unmet] = [snapshot, 0, 0]
+  let site = snapshot
+  let wanted = 0
+  let unmet = 0
   for (let index = 0; index < stepsOf(snapshot); index++) {
     const cores = new Map<string | undefined, number>()
     for (const { host, load } of site.vms) cores.set(host, (cores.get(host) ?? 0) + (load?.cpu?.[index] ?? 0))

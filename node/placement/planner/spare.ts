@@ -12,7 +12,9 @@ import type { Search } from './work.ts'
 const MOVES_MAX = 4
 
 export function* lossOf(board: Board, host: Host): Search<Loss> {
-  const [mark, { state }, shaped] = [board.trail.length, host, byShape(board)]
+  const mark = board.trail.length
+  const { state } = host
+  const shaped = byShape(board)
   const standbyFirst = (piece: Piece): Host[] => {
     const id = piece.vms[0]?.standby?.host
     const standby = id === undefined ? undefined : board.hosts.find(({ given }) => given.id === id)

@@ -30,7 +30,8 @@ export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: 
   )
   return (vm) => {
     const { ended, failedMoves = [] } = site.vms[vm.id] ?? {}
-    const [own, arrival] = [steps.get(vm.id) ?? [], mesh.moves[vm.id]]
+    const own = steps.get(vm.id) ?? []
+    const arrival = mesh.moves[vm.id]
     const movedMs = Math.max(
       ended?.how === 'taken' ? msOf(ended.m) : -Infinity,
       arrival?.state === 'taken' ? msOf(arrival.m) : -Infinity,

@@ -29,7 +29,8 @@ export type SitePolicy = {
  */
 const MOVES_PER_DAY = 24
 /** The steps of the two finer tiers of the history (node/rpc/history-tiers.ts). */
-const [STEP_MS_MIN, STEP_MS_MAX] = [10_000, 300_000]
+const STEP_MS_MIN = 10_000
+const STEP_MS_MAX = 300_000
 /** The most values in one load series. The planner's work grows with this number. */
 const VALUES_MAX = 288
 /**

@@ -273,7 +273,8 @@ const originOf = ({ deputy: via, nowMs }: Admit, token: Token) => ({
 function admitSpare(state: MeshState, command: Admit, token: Token): Outcome<Admission> {
   const { addresses: at, nowMs: atMs, peer: id, peerName } = command
   const spare = state.spares?.[token.id]
-  const [host, issuer] = [state.peers[spare?.host ?? ''], state.peers[token.issuer]]
+  const host = state.peers[spare?.host ?? '']
+  const issuer = state.peers[token.issuer]
   // The host is missing if an operator has removed it, or another spare has already replaced it.
   if (spare === undefined || host === undefined || issuer === undefined)
     return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })

@@ -129,7 +129,8 @@ function change(
 }
 
 function refusesWay(state: MeshState, network: MeshNetwork, host: PeerId, way: Opening): Failure | undefined {
-  const [peer, entry] = [state.peers[host], network.entries?.[host]]
+  const peer = state.peers[host]
+  const entry = network.entries?.[host]
   if (peer === undefined) return { code: 'NOT_FOUND', what: 'peer', name: host }
   if (entry === undefined && entriesOf(network).length >= ENTRY_HOSTS_MAX)
     return full(network, 'entry hosts', ENTRY_HOSTS_MAX)

@@ -20,7 +20,8 @@ export const HOSTS = {
       if (hosts[host.id] === undefined && Object.keys(hosts).length >= SITE_PEERS_MAX)
         return failed({ code: 'RATE_LIMITED', what: { say: 'hosts-of-site' }, retryAfterMs: 0 })
       delete invitations?.[host.id]
-      const [before, present] = [configuredLabels[host.id], hosts[host.id]?.labels ?? {}]
+      const before = configuredLabels[host.id]
+      const present = hosts[host.id]?.labels ?? {}
       hosts[host.id] =
         before === undefined ? host : { ...host, labels: reconfigured(present, before, host.labels) }
       if (before !== undefined) configuredLabels[host.id] = host.labels

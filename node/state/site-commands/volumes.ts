@@ -83,7 +83,8 @@ export const VOLUME_COMMANDS = {
     // A recovery applies the entry, because the host may already have deleted the disk.
     uncommitted: 'applied',
     apply(state, { host, name, stored, ...command }) {
-      const [vm, known] = [state.vms[command.vm], recordNamed(state, name)]
+      const vm = state.vms[command.vm]
+      const known = recordNamed(state, name)
       const data = stored?.content && { content: stored.content, dataBytes: stored.dataBytes, host }
       if (known?.lostWith?.vm === command.vm && [known.host, known.standby].includes(host)) {
         const { host: _host, lostWith: _lost, standby: _standby, ...found } = known
@@ -153,7 +154,8 @@ export function withFreeVolumeNames(state: SiteState, command: Bringing, from: '
   const next = { ...command }
   const isOwn = ({ source, volume }: HeldVolume): boolean => {
     if (command.origin !== undefined) return false
-    const [holder, image] = [holderOf(state, volume), recordNamed(state, volume)?.content?.image]
+    const holder = holderOf(state, volume)
+    const image = recordNamed(state, volume)?.content?.image
     return from === 'point' || (holder ? holder.id === command.vm : !!image && image === source?.image)
   }
   for (const disk of volumesOf(command)) {

@@ -55,7 +55,8 @@ export function limitsOf({ leave }: Project, service: Value): { cpus: number; me
     [`deploy.resources.limits.${key}`, older]
       .map((path) => service.at(path).as((text) => (text === '-1' ? 0 : read('it', text))))
       .find(Boolean)
-  const [cpus, bytes] = [limit('cpus', 'cpus', numberIn), limit('memory', 'mem_limit', bytesIn)]
+  const cpus = limit('cpus', 'cpus', numberIn)
+  const bytes = limit('memory', 'mem_limit', bytesIn)
   const given = [...(cpus ? [] : ['1 CPU']), ...(bytes ? [] : ['512 MiB'])]
   if (given.length > 0) leave(service, `it had no limit, and gets ${given.join(' and ')}`)
   if (cpus && !Number.isInteger(cpus)) leave(service, `its ${cpus} CPUs are rounded up`)
@@ -77,11 +78,9 @@ export function variablesOf(project: Project, service: Value): Environment {
   for (const item of service.at('env_file').items()) {
     const option = (key: string): string | undefined =>
       item.kind === 'map' ? item.at(key).text() : undefined
-    const [path = '', isOptional, isRaw] = [
-      option('path') ?? item.text(),
-      option('required') === 'false',
-      option('format') === 'raw',
-    ]
+    const path = option('path') ?? item.text() ?? ''
+    const isOptional = option('required') === 'false'
+    const isRaw = option('format') === 'raw'
     const isThere = files.kindOf(path) === 'file'
     if (!isThere && !isOptional) item.fail(`there is no file ${path}`)
     const text = isThere ? files.read(path) : ''
@@ -110,7 +109,8 @@ export function environmentOf(
   { all, ofFiles, secrets }: Environment,
   passwords: Passwords,
 ): { env: Keys | undefined; userData: string[] } {
-  const [{ leave }, written] = [project, service.at('environment')]
+  const { leave } = project
+  const written = service.at('environment')
   const env: [string, string][] = []
   const userData: string[] = []
   for (const [name, value] of new Map([...all, ...passwords.used])) {
@@ -214,7 +214,8 @@ function portsIn(item: Value, leave: Project['leave']): { address: string; port:
     /^(?:(?:([\da-f.:[\]]{0,48}):)?(?:(\d+)(-\d+)?)?:)?(\d+)(?:-(\d+))?(?:\/(tcp|udp|sctp))?$/.exec(
       text?.toLowerCase() ?? '',
     ) ?? item.fail('write [ADDRESS:]PORT:PORT')
-  const [port, count] = [Number(from ?? 0), Number(last) - Number(first) + 1]
+  const port = Number(from ?? 0)
+  const count = Number(last) - Number(first) + 1
   if (count < 1 || Number(first) < 1 || Math.max(port + count - 1, Number(last)) > 65_535)
     item.fail('a port is a number from 1 to 65535')
   if (port === 0) return leave(item, 'it names no port of the host, and none is chosen') ?? []
@@ -239,7 +240,8 @@ export function healthOf(
   if (check.at('disable').isOn() || form === 'NONE') return undefined
   if (form !== 'CMD' && form !== 'CMD-SHELL') test.fail('must begin with CMD, CMD-SHELL or NONE')
   const span = (setting: 'interval' | 'startPeriod' | 'timeout', value: Value, otherwise: number): string => {
-    const [text, { longest }] = [`${value.as(secondsIn) || otherwise}s`, HEALTH_SETTINGS[setting]]
+    const text = `${value.as(secondsIn) || otherwise}s`
+    const { longest } = HEALTH_SETTINGS[setting]
     return isAllowed(setting, text) ? text : (leave(value, `it is cut to ${longest}`) ?? longest)
   }
   // A service's name resolves only once its check has passed, so the check uses 127.0.0.1 instead of that name.

@@ -20,12 +20,14 @@ const LENGTH_MAX = MIB / 16
  */
 export function interpolate(text: string, variables: Variables, depth = 0): string {
   const pattern = /\$(?:\$|([a-z_]\w*)|\{(?:([a-z_]\w*)(\}|:?[-+?]))?)/gi
-  let [result, from] = ['', 0]
+  let result = ''
+  let from = 0
   for (let found = pattern.exec(text); found !== null; found = pattern.exec(text)) {
     const [whole, bare, name = bare ?? '', operator = '}'] = found
     if (whole === '${' || depth > DEPTH_MAX) refuse('a ${ begins no variable: write $$ for a dollar sign')
     result += text.slice(from, found.index)
-    const [value, start] = [variables.get(name), pattern.lastIndex]
+    const value = variables.get(name)
+    const start = pattern.lastIndex
     from = pattern.lastIndex = operator === '}' ? start : endOfBraces(text, start)
     const other = (): string => interpolate(text.slice(start, from - 1), variables, depth + 1)
     const isSet = operator.startsWith(':') ? Boolean(value) : value !== undefined
@@ -42,7 +44,7 @@ export function interpolate(text: string, variables: Variables, depth = 0): stri
 }
 
 function endOfBraces(text: string, start: number): number {
-  for (let [at, open] = [start, 1]; at < text.length; at++) {
+  for (let at = start, open = 1; at < text.length; at++) {
     if (text[at] === '{') open++
     if (text[at] === '}' && --open === 0) return at + 1
   }

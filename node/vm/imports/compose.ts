@@ -266,7 +266,8 @@ function activeServices(all: Value, { variables }: ComposeTerms, leave: Project[
 
 /** Returns a function that builds the command to import a service's image under a given name. */
 function sourceOf({ name }: Project, key: string, service: Value): (image: string) => string {
-  const [reference, platform] = [service.at('image').text(), service.at('platform').text()]
+  const reference = service.at('image').text()
+  const platform = service.at('platform').text()
   const command = (image: string, from: string): string =>
     shellLine('godwit', 'image', 'import', image, from, ...(platform ? ['--arch', platform] : []))
   if (service.at('build').kind === 'absent')

@@ -126,8 +126,10 @@ function addDisks(vm: ForeignVm, domain: Element): void {
       .map((each) => [`${each.get('@type')}${each.get('@index') ?? 0}`, each.get('@model')]),
   )
   for (const disk of domain.all('devices/disk')) {
-    const [target = '', device] = [disk.get('target@dev'), disk.get('@device')]
-    const [key, isDisc] = [`disk[${target}]`, device === 'cdrom']
+    const target = disk.get('target@dev') ?? ''
+    const device = disk.get('@device')
+    const key = `disk[${target}]`
+    const isDisc = device === 'cdrom'
     const file = ['file', 'dev', 'volume', 'name'].map((name) => disk.get(`source@${name}`)).find(Boolean)
     if (file === undefined || device === 'floppy') {
       if (!isDisc)

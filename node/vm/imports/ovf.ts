@@ -121,11 +121,9 @@ type Scene = {
 }
 
 function addItem(scene: Scene, item: Element): void {
-  const [{ vm }, type = '', kind = ''] = [
-    scene,
-    item.get('ResourceType'),
-    item.get('ResourceSubType')?.toLowerCase(),
-  ]
+  const { vm } = scene
+  const type = item.get('ResourceType') ?? ''
+  const kind = item.get('ResourceSubType')?.toLowerCase() ?? ''
   const key = item.get('ElementName') ?? item.get('Caption') ?? `Item[${item.get('InstanceID') ?? ''}]`
   if (type === TYPE.card) addCard(scene, key, item)
   else if (kind.includes('nvdimm')) vm.leave(key)

@@ -29,10 +29,8 @@ export function proxmoxContainer(text: string): ForeignVm {
   let bytes = bytesIn('rootfs.size', root.take('size')) || ROOT_BYTES
   for (const key of config.keysLike(/^mp\d+$/)) {
     const mount = config.parts(key, 'volume')
-    const [path = '', isSaved] = [
-      mount.take('mp'),
-      mount.isOn('backup') && !mount.take('volume')?.startsWith('/'),
-    ]
+    const path = mount.take('mp') ?? ''
+    const isSaved = mount.isOn('backup') && !mount.take('volume')?.startsWith('/')
     config.dropParts(key)
     if (isSaved) bytes += bytesIn(`${key}.size`, mount.take('size')) ?? 0
     vm.leave(
@@ -58,7 +56,8 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
     return vm.leave(key, DISCONNECTED)
   }
   card.skip('type')
-  const [bridge, name] = [card.take('bridge'), `eth${vm.cards.length}`]
+  const bridge = card.take('bridge')
+  const name = `eth${vm.cards.length}`
   if ((card.take('name') ?? name) !== name) vm.leave(`${key}.name`, `the card is ${name}`)
   // Proxmox has written the addresses and gateways into the guest's files. The guest's network would fail to start on a
   // NIC that already had them.

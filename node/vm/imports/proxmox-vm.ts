@@ -62,7 +62,8 @@ function addDisks(vm: ForeignVm, config: Settings, devices: Devices | undefined)
   if (order[0]?.startsWith('net')) vm.leave('boot', 'it does not boot from the network')
   for (const key of config.keysLike(DRIVE)) {
     const drive = config.parts(key, 'file')
-    const [file, isDisc] = [fileOf(key, drive, devices), drive.take('media') === 'cdrom']
+    const file = fileOf(key, drive, devices)
+    const isDisc = drive.take('media') === 'cdrom'
     const volume = drive.take('file') ?? ''
     const isSeed = /[:-]cloudinit(\.\w+)?$/.test(volume)
     if (file === undefined || isSeed || ['none', 'cdrom'].includes(volume)) {
@@ -128,7 +129,8 @@ function addState(vm: ForeignVm, config: Settings, devices: Devices | undefined)
 
 function addCard(vm: ForeignVm, key: string, card: Settings): void {
   const model = card.take('model') ?? card.keysLike(MODEL)[0] ?? 'unknown'
-  const [mac, bridge] = [card.take(model) ?? card.take('macaddr'), card.take('bridge')]
+  const mac = card.take(model) ?? card.take('macaddr')
+  const bridge = card.take('bridge')
   const vlan = numberIn(`${key}.tag`, card.take('tag'))
   if (card.isOn('link_down')) return vm.leave(key, DISCONNECTED)
   const trunks = card.take('trunks')

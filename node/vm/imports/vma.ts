@@ -78,16 +78,18 @@ export class Vma {
     const runs: Run[] = []
     let from = 0
     for (let at = 40; at < EXTENT_HEAD_BYTES; at += 8) {
-      const [id, cluster] = [head.readUInt8(at + 3), head.readUInt32BE(at + 4)]
+      const id = head.readUInt8(at + 3)
+      const cluster = head.readUInt32BE(at + 4)
       if (id === 0) continue
       const { bytes, name } = this.#count(id, cluster)
       for (
-        let [mask, to] = [head.readUInt16BE(at), cluster * CLUSTER_BYTES];
+        let mask = head.readUInt16BE(at), to = cluster * CLUSTER_BYTES;
         mask > 0;
         mask >>= 1, to += BLOCK_BYTES
       ) {
         if ((mask & 1) === 0) continue
-        const [last, length] = [runs.at(-1), Math.max(0, Math.min(BLOCK_BYTES, bytes - to))]
+        const last = runs.at(-1)
+        const length = Math.max(0, Math.min(BLOCK_BYTES, bytes - to))
         if (last?.device === name && last.to + last.length === to && last.from + last.length === from)
           last.length += length
         else if (length > 0) runs.push({ device: name, from, to, length })
@@ -107,7 +109,8 @@ export class Vma {
     const device = this.#devices.get(id) ?? damaged(`it has no device ${id}`)
     const { bytes, name, seen } = device
     if (cluster * CLUSTER_BYTES >= bytes) damaged(`it has data past the end of ${name}`)
-    const [known = 0, bit] = [seen[cluster >>> 3], 1 << (cluster & 7)]
+    const known = seen[cluster >>> 3] ?? 0
+    const bit = 1 << (cluster & 7)
     if ((known & bit) !== 0) damaged(`it has cluster ${cluster} of ${name} twice`)
     seen[cluster >>> 3] = known | bit
     this.doneBytes += Math.min(CLUSTER_BYTES, bytes - cluster * CLUSTER_BYTES)

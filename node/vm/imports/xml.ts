@@ -5,7 +5,8 @@ import { lowerFirst } from '../../base/text.ts'
 import { refuse } from './foreign-vm.ts'
 
 /** The limits of a document, which are many times what the descriptions of large appliances need. */
-const [DEPTH_MAX, ELEMENTS_MAX] = [64, 100_000]
+const DEPTH_MAX = 64
+const ELEMENTS_MAX = 100_000
 
 export class Element {
   readonly name: string

@@ -39,7 +39,8 @@ export class Changes {
       if (before?.vm.record.wanted !== vm.record.wanted) this.#noteWanted(vm)
       if (before === undefined || this.#isExempt(before.vm)) continue
       for (const key of Object.keys({ ...before.aspects, ...aspects })) {
-        const [from = '', to = ''] = [before.aspects[key], aspects[key]]
+        const from = before.aspects[key] ?? ''
+        const to = aspects[key] ?? ''
         if (from !== to && !this.#isAllowed(before.vm, vm, key, to))
           this.#flag('unasked change', vm.address, `${key} went from "${from}" to "${to}"`)
       }

@@ -64,7 +64,8 @@ export const LOG: readonly Checker[] = [
       },
       log(m) {
         const { log } = m.raft
-        const [first, last] = [log.entries[0], log.entries.at(-1)]
+        const first = log.entries[0]
+        const last = log.entries.at(-1)
         const whole =
           first === undefined || (first.index === log.base.index + 1 && last?.index === logs.lastIndex(log))
         if (!whole) broken(`the log of ${m.id} has a gap`)

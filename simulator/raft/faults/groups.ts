@@ -16,7 +16,8 @@ export const GROUPS = [
     strike(stage, dice) {
       const members = awake(pickGroup(stage, dice))
       if (members.length === 0) return undefined
-      const [via, to] = [dice.pick(members), dice.pick(members)]
+      const via = dice.pick(members)
+      const to = dice.pick(members)
       via.feed({ kind: 'transfer', to: to.id })
       return `${via.id} is asked to transfer leadership to ${to.id}`
     },
@@ -67,7 +68,8 @@ export const GROUPS = [
       if (leader === undefined || behind === undefined || heir === undefined) return undefined
       const { number, disk } = behind.host
       const { minUs } = disk.rates
-      const [awayUs, againUs] = [seconds(dice, 3), seconds(dice, 1.5)]
+      const awayUs = seconds(dice, 3)
+      const againUs = seconds(dice, 1.5)
       const compact = (): void => awake(group).forEach((member) => member.compact())
       const all = numbers(stage.hosts)
       stage.network.partition(all, (a, b) => a === number || b === number)

@@ -64,7 +64,8 @@ export const LINKS = [
     what: 'nothing arrives over a link for up to five seconds, then all of it',
     everySeconds: [1, 20],
     strike(stage, dice) {
-      const [from, to] = [pickHost(stage, dice), pickHost(stage, dice)]
+      const from = pickHost(stage, dice)
+      const to = pickHost(stage, dice)
       if (from === to) return undefined
       const us = seconds(dice, 5)
       stage.network.link(from.number, to.number).cloggedUntilUs = stage.timeline.nowUs + us

@@ -63,7 +63,8 @@ export const PARTIAL: readonly RaftScenario[] = [
     summary: 'a follower does not hear the leader, but the leader hears it',
     play(script) {
       cutOff(script, 0, () => {
-        const [leader, deaf] = [script.leader().host.number, script.followers()[0]?.host.number]
+        const leader = script.leader().host.number
+        const deaf = script.followers()[0]?.host.number
         return (from, to) => from === leader && to === deaf
       })
     },

@@ -57,7 +57,8 @@ function run(file: string): number {
 
 /** Returns a line-by-line diff of a command's recorded and actual output. */
 function difference(file: string, { command, expected, actual }: Step): string {
-  const [was, is] = [expected.split('\n'), actual.split('\n')]
+  const was = expected.split('\n')
+  const is = actual.split('\n')
   const lines: string[] = []
   let at = 0
   for (const line of was) {

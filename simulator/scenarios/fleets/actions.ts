@@ -84,7 +84,8 @@ function change(
   aspect: Aspect,
   value: unknown,
 ): void {
-  const [name, at] = [stage.dice.pick([FLEET, FLEET, `${FLEET}-2`]), stage.dice.pick(shop.hosts)]
+  const name = stage.dice.pick([FLEET, FLEET, `${FLEET}-2`])
+  const at = stage.dice.pick(shop.hosts)
   if (!shop.vms.has(name) || !at.running) return
   if (reportAt(at)?.state === 'updating') stage.moment('local change during an update')
   // A local start need not last, because a prune or a lower count of the fleet may stop the VM again.

@@ -88,7 +88,8 @@ function study(site: PlannedSite, vms: readonly PlannedVm[], dice: Random) {
         isOpen: () => isOpen,
       }),
     )
-  const [fixed, balanced] = [replay(false), replay(site.peers > 1)]
+  const fixed = replay(false)
+  const balanced = replay(site.peers > 1)
   const rested = lastDays(after(created, balanced.steps, AUTO.planner.restMs), 1)
   const placed = new Set(created.vms.map(({ id }) => id))
   return {

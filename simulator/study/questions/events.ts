@@ -50,7 +50,8 @@ export const EVENTS: Question = {
   run(scene, notes) {
     const traffic = new Traffic(scene)
     const steps = scene.plan.events.flatMap((event) => stepsOf(event)).toSorted((a, b) => a.atMs - b.atMs)
-    let [longestMs, most] = [0, 0]
+    let longestMs = 0
+    let most = 0
     for (const [n, step] of steps.entries()) {
       notes.moment(`${timeOf(step.atMs)}: ${step.text}.`)
       step.run(scene, notes)
@@ -85,7 +86,8 @@ export const EVENTS: Question = {
  */
 function calm(scene: Scene): () => boolean {
   let sinceMs = scene.world.nowMs
-  let [lookMs, down] = [sinceMs, -1]
+  let lookMs = sinceMs
+  let down = -1
   return () => {
     const { nowMs } = scene.world
     if (nowMs < lookMs) return false

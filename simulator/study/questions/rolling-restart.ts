@@ -32,7 +32,9 @@ export const ROLLING_RESTART: Question = {
   run(scene, notes) {
     const { cluster, world } = scene
     const traffic = new Traffic(scene)
-    let [left, refused, most] = [cluster.hosts.length, 0, 0]
+    let left = cluster.hosts.length
+    let refused = 0
+    let most = 0
     notes.moment('godwit peer restart is typed at every host.')
     for (const host of cluster.hosts) {
       const ports: ConstructorParameters<typeof Restart>[0] = {

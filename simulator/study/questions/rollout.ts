@@ -28,7 +28,8 @@ export const ROLLOUT: Question = {
   refuses: ({ sites }) => (sites.length < 3 ? 'it needs three sites' : undefined),
 
   run(scene, notes) {
-    const [rollouts, traffic] = [new Rollouts(scene), new Traffic(scene)]
+    const rollouts = new Rollouts(scene)
+    const traffic = new Traffic(scene)
     notes.moment('The first revision is published.')
     rollouts.publish({ update: { waves: ['100%'] } })
     rollouts.finish()

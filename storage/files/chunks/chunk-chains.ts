@@ -139,7 +139,8 @@ export class ChunkChains {
   async baseOf(like: ChunkId): Promise<NewBase | undefined> {
     if (!(await this.areWhole([like]))[0]) return undefined
     const { entries = [], frames } = (await this.#chainOf(like)) ?? {}
-    const [own, root] = [entries[0]?.[1], entries.at(-1)?.[1]]
+    const own = entries[0]?.[1]
+    const root = entries.at(-1)?.[1]
     if (frames === undefined || own === undefined || entries.length > PATCHES_MAX) return undefined
     const wholeBytes = this.#ports.segments.frameBytes(own)
     const bytesMax = frames.slice(1).reduce((rest, { length }) => rest - length, wholeBytes)
@@ -174,7 +175,8 @@ export class ChunkChains {
       ),
     )
     const read = await Promise.all(patches.toReversed().map((each) => this.#frameOf(each)))
-    const [own, frames] = [patches[0]?.[1], read.filter((frame) => frame !== undefined)]
+    const own = patches[0]?.[1]
+    const frames = read.filter((frame) => frame !== undefined)
     if (own === undefined || frames.length < read.length) return undefined
     const frame =
       frames.length === 1

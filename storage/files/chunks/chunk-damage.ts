@@ -181,7 +181,8 @@ export class ChunkDamage implements Salvage {
   }
 
   async offer(id: ChunkId, content: Uint8Array): Promise<boolean> {
-    const [offered, listed] = [chunkIdOf(content), this.#listed.get(id)]
+    const offered = chunkIdOf(content)
+    const listed = this.#listed.get(id)
     if (offered === id) await this.#put(content)
     return listed?.wasNeverRead === true && offered !== listed.remains
   }
@@ -236,7 +237,8 @@ export class ChunkDamage implements Salvage {
         return content === undefined ? allLost(chunkBytes) : { content, lost: [] }
       }
       const under = await this.remainsOf(link.base, chunkBytes)
-      const [content, lost] = [Buffer.from(under.content), new Set(under.lost)]
+      const content = Buffer.from(under.content)
+      const lost = new Set(under.lost)
       applyPatch(frame, content, (at) => lost.delete(at / BLOCK_BYTES))
       return { content, lost: [...lost] }
     } finally {

@@ -374,7 +374,8 @@ class SegmentedChunkStore implements FileChunkStore {
       const damaged: ChunkId[] = []
       const paced = limitRate(bytesPerSecondMax, () => this.#closing !== undefined)
       let past = await this.#index.scrubbed()
-      let [chunks, bytes] = [0, 0]
+      let chunks = 0
+      let bytes = 0
       // A scrub walks the index, so a checkpoint first adds all unindexed chunks to it.
       if (past === '') await this.#checkpoint(() => this.#unindexed.size > 0)
       let wrapped = false

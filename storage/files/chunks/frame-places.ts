@@ -150,7 +150,8 @@ export class FramePlaces {
    * still arrive.
    */
   find(index: number): FramePlace | undefined | 'unknown' {
-    let [low, high] = [0, this.count]
+    let low = 0
+    let high = this.count
     while (low < high) {
       const middle = (low + high) >>> 1
       if (this.#indexAt(middle) < index) low = middle + 1

@@ -28,7 +28,8 @@ const ENCRYPTED = 2
 /** The number that is added to a record's version if the record has a link. */
 const LINKED = 2
 export const LINK_BYTES = 37
-const [PATCH, REFERENCE] = [1, 2]
+const PATCH = 1
+const REFERENCE = 2
 /** The size of the header before the CRC. */
 const ABOUT_BYTES = HEADER_BYTES - 4
 
@@ -121,7 +122,8 @@ export function encodeRecord(
  */
 export function keyIn(head: Buffer): number | undefined {
   if (head.length < HEAD_BYTES || head.readUInt32BE(0) !== MAGIC) return undefined
-  const [version, key] = [head.readUInt8(4), head.readUIntBE(5, 3)]
+  const version = head.readUInt8(4)
+  const key = head.readUIntBE(5, 3)
   const expected = key === 0 ? PLAIN : ENCRYPTED
   return version === expected || version === expected + LINKED ? key : undefined
 }

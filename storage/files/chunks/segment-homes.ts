@@ -130,7 +130,8 @@ export class SegmentHomes {
 
   /** Creates an empty segment, and syncs its directory entry. */
   async create(segment: number): Promise<FileHandle> {
-    const [path, link] = [pathOf(this.home, segment), pathOf(this.folder, segment)]
+    const path = pathOf(this.home, segment)
+    const link = pathOf(this.folder, segment)
     if (path !== link || this.#homes.has(segment)) await this.remove(segment)
     const file = await open(path, 'w')
     try {

@@ -438,7 +438,9 @@ class SegmentFiles implements Segments {
 
   /** Resolves when the last segment is synced up to its end at the time of the call. */
   async #syncLast(): Promise<void> {
-    const [file, losses, { segment, offset }] = [this.#writer, this.#losses, this.#end]
+    const file = this.#writer
+    const losses = this.#losses
+    const { segment, offset } = this.#end
     if (file === undefined || offset === this.#synced) return
     const synced = this.#syncing.then(async () => {
       // The sync is skipped if the previous sync has already covered this offset.

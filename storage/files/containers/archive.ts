@@ -25,7 +25,8 @@ import { PASSED_FILE, type Workspace } from './workspace.ts'
  */
 export type Archive = { readonly stream: ByteStream; readonly confirm: () => Promise<void> }
 
-const [TAR, FILES] = ['archive.tar', 'files']
+const TAR = 'archive.tar'
+const FILES = 'files'
 const KEEP_ALL = ['--numeric-owner', '--acls', '--xattrs', '--xattrs-include=*', '--delay-directory-restore']
 
 export async function unpackArchive(

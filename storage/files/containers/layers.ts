@@ -38,7 +38,7 @@ export async function findManifest(
   read: (digest: string) => Promise<Buffer>,
   arch: ContainerArch | undefined,
 ): Promise<OciManifest & { readonly digest: string }> {
-  for (let [depth, digest] = [0, top]; depth < INDEXES_MAX; depth++) {
+  for (let depth = 0, digest = top; depth < INDEXES_MAX; depth++) {
     const document = parseDocument(verified(await read(digest), digest))
     if (!Array.isArray(document)) return { ...document, digest }
     digest = entryFor(document, arch, OWN_ARCH).digest

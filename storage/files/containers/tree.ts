@@ -11,7 +11,8 @@ import { DOCUMENT_BYTES_MAX, refusal, type RunSettings } from '../../images/oci.
 /** Resolves a path inside the container to a path on this host. Returns `undefined` unless it leads to a regular file. */
 export async function fileInside(root: string, path: string): Promise<string | undefined> {
   const rest = stepsOf(path)
-  let [place, followed] = ['/', 0]
+  let place = '/'
+  let followed = 0
   for (let step = rest.shift(); step !== undefined && followed <= LINKS_FOLLOWED_MAX; step = rest.shift()) {
     const next = join(place, step)
     const found = await lstat(join(root, next)).catch(() => undefined)
@@ -42,7 +43,8 @@ export async function accountsIn(root: string): Promise<Pick<ContainerSettings, 
       .map((line) => line.trim().split(':'))
   return {
     users: (await rows('etc/passwd')).flatMap(([name = '', , user = '', group = '', , home = '']) => {
-      const [uid, gid] = [idOf(user), idOf(group)]
+      const uid = idOf(user)
+      const gid = idOf(group)
       return uid === undefined || gid === undefined ? [] : { name, uid, gid, home }
     }),
     groups: (await rows('etc/group')).flatMap(([name = '', , group = '', members = '']) => {

@@ -40,7 +40,8 @@ export async function openContent(
   const read = async (position: number, length: number): Promise<Buffer> => {
     const part = Buffer.alloc(length)
     for (let at = 0; at < length;) {
-      const [index, start] = [Math.floor((position + at) / chunkBytes), (position + at) % chunkBytes]
+      const index = Math.floor((position + at) / chunkBytes)
+      const start = (position + at) % chunkBytes
       const count = Math.min(length - at, chunkBytes - start)
       const content = await chunk(index)
       if (content !== undefined) part.set(content.subarray(start, start + count), at)

@@ -22,7 +22,8 @@ export async function soundBlocksOf(
   index: number,
   onSkipped: (extent: Extent) => void,
 ): Promise<Uint8Array> {
-  const [id, chunkBytes] = [chunkAt(manifest, index) as ChunkId, chunkLength(manifest, index)]
+  const id = chunkAt(manifest, index) as ChunkId
+  const chunkBytes = chunkLength(manifest, index)
   const blocks = Array.from({ length: blockCount(chunkBytes) }, (_, block) => block)
   const remains = await sources.chunks.salvage?.remainsOf(id, chunkBytes)
   const content = new Uint8Array(chunkBytes)
@@ -52,10 +53,8 @@ async function fingerprintsFor(
     try {
       const listed = await toPromise<Manifest>((done) => sources.manifests.get(image, done))
       if (index >= chunkCount(listed) || chunkAt(listed, index) !== id) continue
-      const [first, count] = [
-        (index * listed.chunkBytes) / BLOCK_BYTES,
-        blockCount(chunkLength(listed, index)),
-      ]
+      const first = (index * listed.chunkBytes) / BLOCK_BYTES
+      const count = blockCount(chunkLength(listed, index))
       return await toPromise<Uint8Array>((done) => sources.lists.read(image, first, count, done))
     } catch {
       // The image was deleted meanwhile, or its list is damaged too. Another image may have the chunk.

@@ -140,10 +140,8 @@ export async function ingestRanges(
     const zeros: Extent[] = []
     const withData: Extents = (each) =>
       changed(({ start, length, isZeros }) => {
-        const [first, end] = [
-          Math.ceil(start / chunkBytes),
-          Math.floor(Math.min(start + length, bytes) / chunkBytes),
-        ]
+        const first = Math.ceil(start / chunkBytes)
+        const end = Math.floor(Math.min(start + length, bytes) / chunkBytes)
         if (isZeros !== true || first >= end) return each({ start, length })
         zeros.push({ start: first, length: end - first })
         each({ start, length: first * chunkBytes - start })

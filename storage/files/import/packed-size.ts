@@ -52,7 +52,8 @@ async function ofXz({ part, path }: PackedFile): Promise<number> {
  */
 async function ofZstd(packed: PackedFile): Promise<number> {
   const end = Math.min(packed.part.length, COUNTED_BYTES.zstd)
-  let [bytes, position] = [0, 0]
+  let bytes = 0
+  let position = 0
   /** The number of bytes that follow the current frame's last block, or `undefined` between frames. */
   let trailer: number | undefined
   while (position < end) {
@@ -65,7 +66,8 @@ async function ofZstd(packed: PackedFile): Promise<number> {
     while (at < last) {
       const word = window.readUInt32LE(at)
       if (trailer !== undefined) {
-        const [type, size] = [(word >> 1) & 3, (word & 0xff_ffff) >> 3]
+        const type = (word >> 1) & 3
+        const size = (word & 0xff_ffff) >> 3
         if (type === 3 || size > 128 * 1024) return bytes
         if (type !== 2) bytes += size
         at += 3 + (type === 1 ? 1 : size)
@@ -86,7 +88,8 @@ async function ofZstd(packed: PackedFile): Promise<number> {
 }
 
 /** The 48-bit magic numbers that mark a block of bzip2, and the end of a stream. They may begin at any bit. */
-const [BLOCK, END] = [0x3141_5926_5359n, 0x1772_4538_5090n]
+const BLOCK = 0x3141_5926_5359n
+const END = 0x1772_4538_5090n
 /**
  * Only bzip2 blocks up to this compressed size are counted. A block that expands to megabytes of one byte value takes
  * about 35 bytes.

@@ -65,7 +65,8 @@ async function storeChunks(
 ): Promise<Pick<Ingested, 'newBytes'> & { bytes: number; notes: string[] }> {
   const jobBytes = Math.max(JOB_BYTES, chunkBytes)
   const notes: string[] = []
-  let [bytes, newBytes] = [0, 0]
+  let bytes = 0
+  let newBytes = 0
   let isOver = false
   let fault: unknown
   const writes = new Set<Promise<unknown>>()

@@ -58,7 +58,8 @@ export async function* entriesOf(
   const damaged = (why: string): GodwitError =>
     new GodwitError({ code: 'IMAGE_INVALID', path, why: `its tar archive ${why}` })
   let attributes = new Map<string, string>()
-  let [longName, longLink] = ['', '']
+  let longName = ''
+  let longLink = ''
   for (;;) {
     const block = await input.read(BLOCK_BYTES)
     // An archive ends with blocks of zeros, which some programs leave out.

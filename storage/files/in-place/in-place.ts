@@ -142,7 +142,8 @@ export class InPlace {
     const ids = indexes.map((index) => chunkAt(manifest, index) as ChunkId)
     const places = await this.#store.places(ids)
     const candidates = indexes.flatMap((index, at) => {
-      const [place, chunkBytes] = [places[at], chunkLength(manifest, index)]
+      const place = places[at]
+      const chunkBytes = chunkLength(manifest, index)
       const wholeBytes = place === undefined ? chunkBytes : this.#store.segments.frameBytes(place)
       const chunk = { id: ids[at] as ChunkId, position: index * manifest.chunkBytes, chunkBytes, wholeBytes }
       return isKept?.(fileOf(place) ?? NO_FILE) ? [] : chunk

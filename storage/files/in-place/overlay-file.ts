@@ -61,7 +61,8 @@ export class OverlayFile implements AsyncDisposable {
     const file = await open(path, flags)
     try {
       const header = await readPart(file, path, 0, HEADER_BYTES)
-      const [bits, bytes] = [header.readUInt32BE(AT.clusterBits), Number(header.readBigUInt64BE(AT.bytes))]
+      const bits = header.readUInt32BE(AT.clusterBits)
+      const bytes = Number(header.readBigUInt64BE(AT.bytes))
       const isKnown =
         header.readUInt32BE(0) === MAGIC &&
         header.readUInt32BE(AT.version) === 3 &&
@@ -142,7 +143,8 @@ export class OverlayFile implements AsyncDisposable {
   async drop({ start, length }: Extent): Promise<Extent[]> {
     const unused: Extent[] = []
     for await (const clusters of this.#clusters(start, Math.min(start + length, this.bytes))) {
-      const [first, last] = [clusters[0], clusters.at(-1)]
+      const first = clusters[0]
+      const last = clusters.at(-1)
       // A table with a bad sector is skipped, because a write to a part of such a sector fails. Its clusters are freed
       // when the whole file is deleted.
       if (first === undefined || last === undefined || clusters.some(({ isUnreadable }) => isUnreadable))
@@ -164,7 +166,8 @@ export class OverlayFile implements AsyncDisposable {
   async *#clusters(start: number, end: number): AsyncGenerator<Cluster[]> {
     const { clusterBytes } = this
     const perTable = clusterBytes / this.#entryBytes
-    const [first, past] = [Math.floor(start / clusterBytes), Math.ceil(end / clusterBytes)]
+    const first = Math.floor(start / clusterBytes)
+    const past = Math.ceil(end / clusterBytes)
     for (
       let table = Math.floor(first / perTable);
       table * perTable < past && table * 8 < this.#l1.length;

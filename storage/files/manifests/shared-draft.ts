@@ -170,7 +170,9 @@ export class SharedDraft {
  */
 function countOf(page: Buffer) {
   const startsWithZeros = isZeroHash(page, 0)
-  let [content, ends, endsWithZeros] = [0, 0, true]
+  let content = 0
+  let ends = 0
+  let endsWithZeros = true
   for (let at = 0; at < page.length; at += HASH_BYTES) {
     const zeros = isZeroHash(page, at)
     if (!zeros) content++

@@ -15,7 +15,8 @@ const MARK = 'paired'
  * is the reason why no chunk may be garbage-collected.
  */
 export async function pairFolders(chunks: string, manifests: string): Promise<Failure | undefined> {
-  const [ofChunks, ofManifests] = [join(chunks, MARK), join(manifests, MARK)]
+  const ofChunks = join(chunks, MARK)
+  const ofManifests = join(manifests, MARK)
   if (await exists(ofChunks)) {
     const why = `its earlier files are missing, so no chunk is deleted. Mount its disk, or delete ${ofChunks} if they are lost; then restart the peer`
     return (await exists(ofManifests)) ? undefined : { code: 'DATA_CORRUPT', what: manifests, why }

@@ -29,7 +29,8 @@ export async function punchHoles(
   const { size } = await stat(path)
   for (const { start, length } of extents.toSorted((a, b) => a.start - b.start))
     for (let at = start, end = Math.min(size, start + length); at < end; at += HOLE_BYTES_MAX) {
-      const [last, bytes] = [holes.at(-1), Math.min(HOLE_BYTES_MAX, end - at)]
+      const last = holes.at(-1)
+      const bytes = Math.min(HOLE_BYTES_MAX, end - at)
       if (last && last.start + last.length === at && last.length + bytes <= HOLE_BYTES_MAX)
         last.length += bytes
       else holes.push({ start: at, length: bytes })

@@ -38,7 +38,9 @@ type Start = { readonly data: unknown; readonly flags: Int32Array; readonly answ
  * The indexes of the flags in shared memory. Flags are needed because neither an exiting process nor a blocked thread
  * receives messages.
  */
-const [IS_BUSY, IS_ENDED, IS_ANSWERED] = [0, 1, 2]
+const IS_BUSY = 0
+const IS_ENDED = 1
+const IS_ANSWERED = 2
 /**
  * The id of a call on which the thread blocks. Its answer has a port of its own, because further calls may be queued
  * before it.

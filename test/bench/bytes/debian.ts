@@ -98,7 +98,8 @@ export async function fetchDebian(
     added: some(old, added),
     more: some(old, MORE),
     upgraded: all.flatMap((name) => {
-      const [before, after] = [old.get(name), now.get(name)]
+      const before = old.get(name)
+      const after = now.get(name)
       return after === undefined || before?.file === after.file ? [] : after.contents
     }),
     next: [...next.values()].map(({ contents }) => contents),

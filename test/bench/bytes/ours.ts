@@ -28,7 +28,8 @@ export type Cost = {
 const PROGRAM = join(import.meta.dirname, 'peer.ts')
 const START_MS = 300_000
 const TIMEOUT_MS = 600_000
-const [SOURCE, PEER] = ['source', 'peer'] as const
+const SOURCE = 'source'
+const PEER = 'peer'
 
 /** A slow link, on which the second level (docs/internals/decisions/0013-second-level.md) saves most. */
 export async function openWan(rateMbit: number, rttMs: number): Promise<Lab | string> {

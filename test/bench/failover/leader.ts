@@ -69,7 +69,8 @@ async function leaderless(
   try {
     const peers: Peer[] = []
     for (const site of sites) {
-      const [address, prefix] = [lab.address(site, 'one'), lab.exec(site, 'one')]
+      const address = lab.address(site, 'one')
+      const prefix = lab.exec(site, 'one')
       peers.push(await mesh.peer(`${site}-one`, site, { address, prefix }))
     }
     await mesh.form(...peers)

@@ -54,7 +54,8 @@ export async function real({ print, quick }: Options): Promise<Row[]> {
 /** From the end of one QEMU to the start of the next. */
 async function timeWithoutGuest({ folder }: Peer, work: Promise<unknown>): Promise<number> {
   const ended = Promise.allSettled([work])
-  let [offMs, lastMs] = [0, performance.now()]
+  let offMs = 0
+  let lastMs = performance.now()
   while ((await Promise.race([ended, sleep(LOOK_MS)])) === undefined) {
     const [machine] = await machinesIn(folder)
     if (machine === undefined || !(await isAlive(machine.guest))) offMs += performance.now() - lastMs

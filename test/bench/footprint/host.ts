@@ -125,8 +125,10 @@ async function startGuests(mesh: Mesh, host: Peer): Promise<void> {
 
 async function idleRows(host: Peer, print: (line: string) => void): Promise<Row[]> {
   const pid = host.process?.pid as number
-  const [bytesBefore, cpuBefore] = [writtenBytes(host.folder), await cpuSeconds(pid)]
-  let [bytes, mostMib] = [0, 0]
+  const bytesBefore = writtenBytes(host.folder)
+  const cpuBefore = await cpuSeconds(pid)
+  let bytes = 0
+  let mostMib = 0
   for (let minute = 1; minute <= IDLE_MINUTES; minute++) {
     await sleep(60_000)
     const mib = await rssMib(pid)

@@ -150,7 +150,8 @@ async function form({ lab, mesh }: Running, sites: readonly Site[]): Promise<voi
       if (site.isClosed) atRouter(lab, site, `rule add iif wan0 ipproto tcp dport ${ports.listen} blackhole`)
     }
   await mesh.form(...mesh.peers)
-  const [disk, file] = [Buffer.alloc(1024 ** 2), join(mesh.folder, 'halt.raw')]
+  const disk = Buffer.alloc(1024 ** 2)
+  const file = join(mesh.folder, 'halt.raw')
   disk.set(HALT)
   disk.writeUInt16LE(0xaa55, 510)
   writeFileSync(file, disk)

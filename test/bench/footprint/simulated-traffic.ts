@@ -29,7 +29,8 @@ export const LINK = { rateMbit: 20, rttMs: 40 }
 export const WAIT_MS_MAX = 300_000
 const TIMES: Times = { settleMs: 300_000, idleMs: 600_000 }
 const QUICK: Times = { settleMs: 30_000, idleMs: 30_000 }
-const [LARGE, METERED] = ['site-0', 'site-1']
+const LARGE = 'site-0'
+const METERED = 'site-1'
 
 export const fortySites: Bench = async ({ quick, print }) => {
   const times = quick ? QUICK : TIMES

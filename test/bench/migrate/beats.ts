@@ -30,8 +30,12 @@ const beat = new RegExp(pattern, 'gm')
 const buffer = Buffer.alloc(READ_BYTES)
 /** What is there already is history. */
 const logs = paths.map((path) => ({ path, at: sizeOf(path) ?? 0, rest: '' }))
-let [beats, newest, longestMs, lookMs] = [0, -1, 0, 0]
-let [heardMs, lookedMs] = [0, performance.now()]
+let beats = 0
+let newest = -1
+let longestMs = 0
+let lookMs = 0
+let heardMs = 0
+let lookedMs = performance.now()
 let hasBooted = false
 let source: (typeof logs)[number] | undefined
 

@@ -71,7 +71,8 @@ async function makePair(folder: string): Promise<Pair> {
   const update = Buffer.concat([base.subarray(BLOCK_BYTES), base.subarray(0, BLOCK_BYTES)])
   for (let at = 0; at + RUN_BYTES <= IMAGE_BYTES; at += 4 * RUN_BYTES)
     content.copy(update, at, IMAGE_BYTES + at / 4, IMAGE_BYTES + at / 4 + RUN_BYTES)
-  const [held, target] = [join(folder, 'base.raw'), join(folder, 'update.raw')]
+  const held = join(folder, 'base.raw')
+  const target = join(folder, 'update.raw')
   await writeFile(held, base)
   await writeFile(target, update)
   return { name: 'update', held: [held], target }

@@ -12,7 +12,8 @@ import { countingGuest, debianServer } from './guests.ts'
 import { openPair } from './other-moves.ts'
 
 const MOVES = 10
-const [KIB, MIB] = [1024, 1024 ** 2]
+const KIB = 1024
+const MIB = 1024 ** 2
 const CHUNK_BYTES = 256 * KIB
 
 export const FIRST_MOVES = {

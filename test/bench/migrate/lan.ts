@@ -34,7 +34,8 @@ export async function measureLan(
   const guest = await (quick ? countingGuest(folder, 'memory', { dataMiB: 8 }) : fullServer(USED_MIB))
   const usedMiB = Math.min(USED_MIB, guest.memoryMiB)
   const hosts = ['origin', ...cases.map(({ host }) => host)]
-  const [stockLab, ourLab] = [await lanOf(['origin', 'hill']), await lanOf(hosts)]
+  const stockLab = await lanOf(['origin', 'hill'])
+  const ourLab = await lanOf(hosts)
   const ours = await Ours.open(ourLab, hosts, 'origin')
   try {
     const vm = await ours.create('guest', guest, hosts.slice(1))

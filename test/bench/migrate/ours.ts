@@ -72,7 +72,8 @@ export class Ours {
 
   /** Imports the guest's image at `origin`, has these sites pull it, and starts a guest from it. */
   async create(name: string, guest: Guest, holders: readonly string[]): Promise<Vm> {
-    const [mesh, origin] = [this.#mesh, this.#peer('origin')]
+    const mesh = this.#mesh
+    const origin = this.#peer('origin')
     await this.#ended(origin, 'image.import', { name, path: guest.image }, IMPORT_MS)
     for (const site of holders)
       await this.#ended(this.#peer(site), 'image.pull', { name: `origin/${name}` }, IMPORT_MS)
@@ -131,7 +132,8 @@ export class Ours {
 
   /** Another VM from the same image has run on that host, so the image is a file there. */
   async createBeside({ name }: Vm, host: string): Promise<void> {
-    const [peer, other] = [this.#peer(host), `beside-${host}`]
+    const peer = this.#peer(host)
+    const other = `beside-${host}`
     must(
       await this.#mesh.godwit(peer, [
         'vm',
@@ -194,7 +196,8 @@ export class Ours {
     [from, to]: readonly [from: string, to: string],
     { mode = 'auto', meanwhile = () => Promise.resolve() }: Options = {},
   ): Promise<OurMove> {
-    const [mesh, peer] = [this.#mesh, this.#peer(from)]
+    const mesh = this.#mesh
+    const peer = this.#peer(from)
     // A name alone may also be that of the site.
     const order = { name: vm.name, to: this.#together === undefined ? to : `${this.#together}/${to}`, mode }
     const askedMs = performance.now()
@@ -202,7 +205,9 @@ export class Ours {
     const forecastSeconds = (performance.now() - askedMs) / 1_000
     const seen = await watch(vm.guest, [this.log(vm, from), this.log(vm, to)])
     try {
-      const [before, startedMs, cpuBefore] = [await linkBytes(this.lab), performance.now(), cpuSeconds()]
+      const before = await linkBytes(this.lab)
+      const startedMs = performance.now()
+      const cpuBefore = cpuSeconds()
       let copyingAt: number | undefined
       const phases: { phase: string; atMs: number }[] = []
       const moving = this.#ended(peer, 'vm.move', order, MOVE_MS, async ({ phase }) => {

@@ -112,7 +112,8 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
     const destination = await start('hill', target, ['-S', '-incoming', 'defer'])
     const host = lab.address('hill', 'host')
     const seen = await watch(guest, [source.serialLog, destination.serialLog])
-    const [before, startedMs] = [await linkBytes(lab), performance.now()]
+    const before = await linkBytes(lab)
+    const startedMs = performance.now()
     const cpuBefore = cpuSeconds()
     const deadlineMs = startedMs + LIMIT_MS
     try {

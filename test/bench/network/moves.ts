@@ -9,7 +9,9 @@ export async function moves(sites: Sites, { print, quick }: Options): Promise<Ro
   await Promise.all([sites.createGuest('quay', 'web', '--nic shop'), sites.importImage('mast')])
   const client = await sites.routeLan('tower', 'shop')
   const echoes = await openEchoes(client, await sites.addressOf('web'), 7)
-  const [beyond, pauses, losses]: [number[], number[], number[]] = [[], [], []]
+  const beyond: number[] = []
+  const pauses: number[] = []
+  const losses: number[] = []
   for (let count = 0; count < (quick ? 2 : 10); count++) {
     const [from, to] = count % 2 === 0 ? ['quay', 'hill'] : ['mast', 'harbour']
     await echoes.take()
@@ -23,7 +25,8 @@ export async function moves(sites: Sites, { print, quick }: Options): Promise<Ro
     pauses.push(standstillMs)
     losses.push(lost)
   }
-  const [typical, worst] = [`move, median of ${pauses.length}`, `move, worst of ${pauses.length}`]
+  const typical = `move, median of ${pauses.length}`
+  const worst = `move, worst of ${pauses.length}`
   return [
     lower(typical, 'downtime_ms', median(pauses), 'ms'),
     lower(typical, 'silence_ms', median(beyond), 'ms', { must: 250, aim: 75 }),

@@ -34,7 +34,8 @@ export async function tunnel(sites: Sites, path: Path, { print, quick }: Options
     )
     const add = (name: string, metric: string, value: number | null, more = {}): void =>
       void rows.push(row({ case: name, metric, value, unit: 'ratio', better: 'higher', ...more }))
-    const [name, theirs] = [`${path}, ${rateMbit} Mbit/s`, `Nebula, ${rateMbit} Mbit/s`]
+    const name = `${path}, ${rateMbit} Mbit/s`
+    const theirs = `Nebula, ${rateMbit} Mbit/s`
     add(name, 'share_of_link', ours.mbit / bare.mbit, rateMbit === 10 ? SHARES[path] : {})
     rows.push(lower(name, 'cpu_s_per_mib', ours.cpuPerMiB, 's/MiB'))
     if (nebula !== undefined) {

@@ -62,7 +62,9 @@ function follower(site: Site): (shares: number[]) => readonly Step[] {
     vms: vms.map((vm, at) => ({ ...vm, load: loads[at]! })),
     stepMs: SAMPLE_MS,
   }
-  let [samples, readyAt, waiting] = [0, 0, [] as Step[]]
+  let samples = 0
+  let readyAt = 0
+  let waiting = [] as Step[]
   return (shares) => {
     samples++
     for (const [at, line] of lines.entries()) {

@@ -173,7 +173,8 @@ function pointOf(image: string, bytes: number): Point {
 }
 
 /** A smaller file is mostly padding. A larger one counts as several. */
-const [FILE_BYTES_MIN, FILE_BYTES_MAX] = [4_096, 2 * MIB]
+const FILE_BYTES_MIN = 4_096
+const FILE_BYTES_MAX = 2 * MIB
 
 class Disk {
   readonly #handle: number
@@ -255,7 +256,7 @@ function* filesIn(folder: string): Generator<Buffer> {
     if ((mode & 0o004) === 0) continue
     if (entry.isDirectory()) yield* filesIn(path)
     else if (entry.isFile() && size >= FILE_BYTES_MIN)
-      for (let [content, at] = [readFileSync(path), 0]; at < size; at += FILE_BYTES_MAX)
+      for (let content = readFileSync(path), at = 0; at < size; at += FILE_BYTES_MAX)
         yield content.subarray(at, at + FILE_BYTES_MAX)
   }
 }

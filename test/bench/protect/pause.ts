@@ -45,7 +45,10 @@ export async function measurePause({ points = 9, starts = 3 } = {}): Promise<Pau
     await run('image.import', { name: 'guest', path })
     const { id } = await createGuest(mesh, crane, 'web', 'guest', '64MiB')
     const log = join(crane.folder, 'machines', id, 'serial.log')
-    const [idle, pauses, restores, copies]: [number[], number[], number[], number[]] = [[], [], [], []]
+    const idle: number[] = []
+    const pauses: number[] = []
+    const restores: number[] = []
+    const copies: number[] = []
     for (let n = 0; n < points; n++) {
       idle.push(await pauseDuring(log, () => sleep(BETWEEN_MS)))
       pauses.push(await pauseDuring(log, () => run('vm.snapshot', { name: 'web', freeze: false })))
@@ -68,9 +71,12 @@ export async function measurePause({ points = 9, starts = 3 } = {}): Promise<Pau
 }
 
 async function pauseDuring(log: string, work: () => Promise<unknown>): Promise<number> {
-  let [bytes, grewMs, longestMs] = [statSync(log).size, performance.now(), 0]
+  let bytes = statSync(log).size
+  let grewMs = performance.now()
+  let longestMs = 0
   const timer = setInterval(() => {
-    const [{ size }, nowMs] = [statSync(log), performance.now()]
+    const { size } = statSync(log)
+    const nowMs = performance.now()
     longestMs = Math.max(longestMs, nowMs - grewMs)
     if (size !== bytes) [bytes, grewMs] = [size, nowMs]
   }, 1)
@@ -85,7 +91,8 @@ async function untilBoot(peer: Peer, work: () => Promise<void>): Promise<number>
       .filter((name) => !name.includes('.'))
       .flatMap((vm) => printed(peer, vm).slice(0, -1))
       .filter(({ kind }) => kind === 'boot').length
-  const [before, beganMs] = [booted(), performance.now()]
+  const before = booted()
+  const beganMs = performance.now()
   const timed = async (): Promise<number> => {
     if (!(await poll(START_MS, () => booted() > before))) throw new Error('no guest has started')
     return performance.now() - beganMs

@@ -37,7 +37,8 @@ export async function replica(seconds: number, print: (line: string) => void): P
     await newerThan(0)
     await newerThan(Date.now())
     print('the replica has caught up')
-    const [beganMs, firstRow] = [Date.now(), client.acknowledged]
+    const beganMs = Date.now()
+    const firstRow = client.acknowledged
     const ages: number[] = []
     while (Date.now() < beganMs + seconds * 1_000) {
       await sleep(SAMPLE_MS)

@@ -91,7 +91,8 @@ type Pair = { round(changedPages: number): Promise<RoundCost>; close(): Promise<
 
 /** Two peers that both hold the first image of a disk. */
 async function openPair(folder: string, bytes: number): Promise<Pair> {
-  const [host, holder] = [await openPeer(join(folder, 'host')), await openPeer(join(folder, 'holder'))]
+  const host = await openPeer(join(folder, 'host'))
+  const holder = await openPeer(join(folder, 'holder'))
   host.transport.allow(new Map([[holder.transport.self, []]]))
   holder.transport.allow(new Map([[host.transport.self, host.transport.addresses()]]))
   const disk = new Disk(bytes)

@@ -52,7 +52,8 @@ export class Hosts implements AsyncDisposable {
   }
 
   async #form(diskMiB: number | undefined): Promise<void> {
-    const [lab, mesh] = [this.#lab, this.#mesh]
+    const lab = this.#lab
+    const mesh = this.#mesh
     if (diskMiB !== undefined) {
       const { folder } = (this.#disk = new VolatileDisk(join(mesh.folder, 'disk')))
       await this.#disk.make((1.2 * diskMiB) / 1_024)
@@ -112,7 +113,8 @@ export class Hosts implements AsyncDisposable {
   async #whileOff(
     work: (write: (parts: readonly (readonly [number, number])[]) => void) => void,
   ): Promise<void> {
-    const [overlay, quay] = [await this.#overlayOn('quay'), this.#peer('quay')]
+    const overlay = await this.#overlayOn('quay')
+    const quay = this.#peer('quay')
     await this.type('vm stop web')
     await this.#mesh.end(quay, 'SIGTERM')
     work((parts) => {
@@ -179,7 +181,9 @@ export class Hosts implements AsyncDisposable {
   async atRest(name: string): Promise<number> {
     const beganMs = performance.now()
     const stillMs = STILL_MS_PER_GIB * Math.max(4, this.#mib / 1_024)
-    let [ratio, sinceMs, most] = [0, beganMs, 0]
+    let ratio = 0
+    let sinceMs = beganMs
+    let most = 0
     for (let calm = 0; calm < 3 && performance.now() - sinceMs < stillMs; await sleep(2_000)) {
       const now = this.bytesOn(name) / (this.#mib * MIB)
       if (Math.abs(now - ratio) > 0.002) sinceMs = performance.now()
@@ -200,7 +204,8 @@ export class Hosts implements AsyncDisposable {
       offset: DATA_AT_MIB * MIB,
       file: { driver: 'qcow2', file: { filename: await this.#overlayOn(name) } },
     }
-    const [sum, socket] = [createHash('sha1'), join(this.#mesh.folder, 'nbd.sock')]
+    const sum = createHash('sha1')
+    const socket = join(this.#mesh.folder, 'nbd.sock')
     const { connectNbd } = await import('../../../storage/nbd/client.ts')
     const server = spawn(
       'qemu-nbd',

@@ -68,10 +68,8 @@ export async function measureSpeed(
   try {
     const path = join(folder, 'data.raw')
     await buildGuestImage(path, { bytes: (mib + 16) * MIB, randomBytes: mib * MIB, seed: 1 })
-    const [plain, ours] = [
-      await ofPlainFile(folder, path, seconds / 4),
-      await ofGodwit(folder, path, seconds),
-    ]
+    const plain = await ofPlainFile(folder, path, seconds / 4)
+    const ours = await ofGodwit(folder, path, seconds)
     for (const [at, kind] of KINDS.entries())
       print(`${kind} a second: ${ours[at]?.toFixed(0)}; plain ${plain[at]?.toFixed(0)}`)
     return Object.fromEntries(KINDS.map((kind, at) => [kind, (ours[at] ?? 0) / (plain[at] ?? 1)]))
@@ -81,7 +79,8 @@ export async function measureSpeed(
 }
 
 async function ofPlainFile(folder: string, raw: string, seconds: number): Promise<number[]> {
-  const [path, socket] = [join(folder, 'plain.qcow2'), join(folder, 'plain.sock')]
+  const path = join(folder, 'plain.qcow2')
+  const socket = join(folder, 'plain.sock')
   execFileSync('qemu-img', ['convert', '-t', 'none', '-f', 'raw', '-O', 'qcow2', raw, path])
   const node = `driver=qcow2,node-name=disk0,file.driver=file,file.filename=${path},cache.direct=on`
   const argv = [

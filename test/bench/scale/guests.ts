@@ -12,7 +12,8 @@ const WATCHED_MS = 65_000
 export const manyGuests: Part = async (shares, print) => {
   const rows: Row[] = []
   for (const share of shares) {
-    const [mesh, vms] = [new Mesh(), VMS * share]
+    const mesh = new Mesh()
+    const vms = VMS * share
     const name = `${GUESTS}: ${vms} on a host`
     try {
       // In a session of its own, as under systemd: Linux shares the CPU among sessions first (node/base/priority.ts).

@@ -24,7 +24,8 @@ const WATCHED_MS = 65_000
 export const manyPoints: Part = async (shares, print) => {
   const rows: Row[] = []
   for (const share of shares) {
-    const [mesh, vms] = [new Mesh(), VMS * share]
+    const mesh = new Mesh()
+    const vms = VMS * share
     const name = `${POINTS}: ${vms * POINTS_EACH} of ${vms} VMs`
     try {
       const peer = await mesh.peer('desk', 'office', { driver: 'tcg' })

@@ -19,7 +19,8 @@ const LIMIT = { limitMs: 30 * 60_000 }
 export const largeRepository: Part = async (shares, print) => {
   const rows: Row[] = []
   for (const share of shares) {
-    const [mesh, tib] = [new Mesh(), TIB * share]
+    const mesh = new Mesh()
+    const tib = TIB * share
     const name = `${REPOSITORY} of ${tib} TiB`
     try {
       const peer = await mesh.peer('quay', 'harbour', { driver: 'tcg' })

@@ -21,7 +21,8 @@ export const soak: Part = async (shares, print) => {
       await mesh.peer('desk', 'office'),
     ] as const
     const [host] = peers
-    const [path, place] = [join(mesh.folder, 'guest.raw'), join(mesh.folder, 'place')]
+    const path = join(mesh.folder, 'guest.raw')
+    const place = join(mesh.folder, 'place')
     await mesh.form(...peers)
     await buildGuestImage(path, { bytes: 32 * 1024 ** 2, randomBytes: 0, seed: 1 })
     const { job } = await mesh.ask<{ job: string }>(host, 'image.import', { name: 'guest', path })

@@ -45,7 +45,8 @@ export function untilUpgraded(chain: Chain): Promise<void> {
 /** @returns The version. */
 async function publish(chain: Chain, kind: 'exits' | 'good'): Promise<string> {
   const { key, mesh, packageFile } = chain.hosts
-  const [release, file] = [`godwit-${++chain.releases}`, join(mesh.folder, 'next.deb')]
+  const release = `godwit-${++chain.releases}`
+  const file = join(mesh.folder, 'next.deb')
   const version = await writeRelease(packageFile, file, kind, chain.releases)
   await chain.type(`image import ${release} ${file}`)
   const update = { waves: ['ring = pilot', '100%'], deadline: DEADLINES[kind], bake: '5s' }

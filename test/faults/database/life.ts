@@ -124,7 +124,8 @@ class Life {
 
   async #move(from: Host, to: Host): Promise<string> {
     const { writer } = this
-    const [boot, rows] = [writer.newest?.boot, writer.committed.size]
+    const boot = writer.newest?.boot
+    const rows = writer.committed.size
     await this.#type(from, `vm move ${VM} --to ${to.site}/${to.name} --mode live --yes`)
     const meanwhile = writer.committed.size - rows
     await this.#untilCommitAt(to)

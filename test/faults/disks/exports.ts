@@ -38,7 +38,8 @@ async function readVolume(path: string): Promise<Stamps> {
 
 /** Exports the guest's disks as they are now. */
 export async function checkExport(world: World, guest: Guest): Promise<void> {
-  const [folder, at] = [newExportFolder(world), world.dice.pick([guest.host, ...world.hosts])]
+  const folder = newExportFolder(world)
+  const at = world.dice.pick([guest.host, ...world.hosts])
   const expected = await capturing(world, guest, () =>
     world.type(`vm export ${guest.id} ${folder} --format raw`, at),
   )
@@ -78,7 +79,8 @@ export async function checkImage(world: World, name: string): Promise<void> {
 
 /** Reads the disks of a guest whose host has crashed, as the manual tells an operator who has nothing but `qemu-img`. */
 export async function checkWithQemuImg(world: World, guest: Guest): Promise<void> {
-  const [from, folder] = [guest.host.folderOf(guest.id), newExportFolder(world)]
+  const from = guest.host.folderOf(guest.id)
+  const folder = newExportFolder(world)
   if (from === undefined) throw new Error(`${guest.host.name} has no disks of ${guest.name}`)
   const conversions = layersIn(from).map((layers, slot) => {
     // A crash in the middle of a freeze leaves the top overlay under its second name only.

@@ -28,7 +28,9 @@ export async function importImage(
   at?: Host,
   mib = world.tier.mergeMiB * (0.25 + 1.25 * world.dice()),
 ): Promise<string> {
-  const [name, stamps, path] = [world.newName('image'), drawImage(world.dice, mib), world.path('import.raw')]
+  const name = world.newName('image')
+  const stamps = drawImage(world.dice, mib)
+  const path = world.path('import.raw')
   writeRaw(path, stamps, world.bootProgram)
   await world.type(`image import ${name} ${path} --format raw`, at)
   rmSync(path)
@@ -78,7 +80,8 @@ export async function createContainer(
     const source = busyboxImage(archive, { change: (root) => buildContainerProgram(join(root, 'bin/obey')) })
     await world.type(`image import ${CONTAINER_IMAGE} ${source}`)
   }
-  const [name, sectors] = [world.newName('box'), 3 * world.tier.mergeMiB * MIB]
+  const name = world.newName('box')
+  const sectors = 3 * world.tier.mergeMiB * MIB
   const volumeName = volume?.name ?? world.newName('volume')
   if (volume === undefined)
     await world.type(`volume create ${volumeName} --size ${4 * world.tier.mergeMiB + 32}MiB`)

@@ -16,7 +16,8 @@ const write = (sector: number, stamp: number): Order => ({
   stamp,
   step: 1,
 })
-const [FIRST, SECOND] = [write(0, 100), write(16, 200)]
+const FIRST = write(0, 100)
+const SECOND = write(16, 200)
 
 function after(...orders: Order[]): Disks {
   const disks = [new Uint32Array(2 * MIB)]
@@ -74,7 +75,9 @@ test('a disk of another size is wrong, and so is a missing one', (t) => {
 test('a raw file gives its stamps back, and one changed byte makes its sector garbage', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-sectors-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
-  const [path, program, stamps] = [join(folder, 'raw'), Buffer.from('boot'), drawImage(random(1, 'image'), 2)]
+  const path = join(folder, 'raw')
+  const program = Buffer.from('boot')
+  const stamps = drawImage(random(1, 'image'), 2)
   writeRaw(path, stamps, program)
   t.is(whyWrong(exactly([stamps]), [readRaw(path, program)]), undefined)
   for (const sector of [0, MIB + 5]) await flipByte(path, sector * SECTOR_BYTES + 300)

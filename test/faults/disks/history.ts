@@ -48,7 +48,8 @@ export class History {
   between(fromMs: number, toMs = Infinity): Expected {
     return this.#eras.flatMap(({ disks: first, entries, sinceMs }, index) => {
       if (sinceMs > toMs || (this.#eras[index + 1]?.sinceMs ?? Infinity) <= fromMs) return []
-      const [disks, orders] = [copyOf(first), [] as Order[]]
+      const disks = copyOf(first)
+      const orders = [] as Order[]
       for (const { durableMs, order, sentMs } of entries)
         if (durableMs <= fromMs && orders.length === 0) apply(disks, order)
         else if (sentMs <= toMs) orders.push(order)
@@ -79,7 +80,8 @@ function isMomentOf({ disks, orders }: Course, found: Disks): boolean {
   const state = copyOf(disks)
   for (const order of orders) {
     // If this is the order that was in progress, it explains every sector in which the two differ.
-    const [stamps, wanted] = [state[order.disk] as Stamps, found[order.disk] as Stamps]
+    const stamps = state[order.disk] as Stamps
+    const wanted = found[order.disk] as Stamps
     eachWritten(order, (sector, stamp) => {
       if (wanted[sector] === stamp) stamps[sector] = stamp
     })

@@ -83,7 +83,9 @@ function parse(args: readonly string[]): Run | undefined {
   }
   try {
     const { values } = parseArgs({ args: [...args], options })
-    const [seed, minutes, steps] = [Number(values.seed), Number(values.minutes), Number(values.steps)]
+    const seed = Number(values.seed)
+    const minutes = Number(values.minutes)
+    const steps = Number(values.steps)
     const deck = deckOf(namesIn(values.only), namesIn(values.more), namesIn(values.without))
     const [, host, folder = ''] = /^(?:(\w+)=)?(.*)$/.exec(values.checkout) ?? []
     const areNumbers = Number.isInteger(seed) && seed >= 0 && minutes > 0 && steps >= 0

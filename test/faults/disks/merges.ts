@@ -158,7 +158,8 @@ export function countMerges({ hosts, tally }: World): Disposable {
   const timer = setInterval(() => {
     for (const folder of hosts.flatMap((host) => host.diskFolders()))
       for (const [slot, layers] of layersIn(folder).entries()) {
-        const [key, number] = [`${folder.path} ${slot}`, layers?.number ?? 0]
+        const key = `${folder.path} ${slot}`
+        const number = layers?.number ?? 0
         // Disks that are seen for the first time may have had their merges under another name.
         tally.merges += Math.max(0, number - (numbers.get(key) ?? number))
         numbers.set(key, number)

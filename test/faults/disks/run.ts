@@ -86,7 +86,8 @@ async function takeSteps(world: World, run: Run, print: Print): Promise<void> {
   let number = 0
   for (const name of draw(run)) {
     if (++number > run.steps || Date.now() > endMs) return
-    const [step, startedMs] = [STEPS[name] as Step, Date.now()]
+    const step = STEPS[name] as Step
+    const startedMs = Date.now()
     world.note(`step ${number}: ${name}`)
     world.dice = random(run.seed, `step ${number}`)
     const wantsMerge = world.dice.chance(0.2) || tally.stepsInMerges < tier.mergingShare * number

@@ -106,7 +106,8 @@ export function readRaw(path: string, program?: Buffer): Stamps {
     if (first === 0) program?.copy(right)
     if (right.equals(found.subarray(0, right.length))) continue
     for (const i of part.keys()) {
-      const [from, to] = [i * SECTOR_BYTES, (i + 1) * SECTOR_BYTES]
+      const from = i * SECTOR_BYTES
+      const to = (i + 1) * SECTOR_BYTES
       if (right.compare(found, from, to, from, to) !== 0) part[i] = GARBAGE
     }
   }

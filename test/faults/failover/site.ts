@@ -107,7 +107,8 @@ export class Site {
       throw new Error(`${error.message}: ${JSON.stringify([view?.host, view?.state, view?.why, view?.copy])}`)
     })
     await this.counted()
-    const [host = '', standby = ''] = [view?.host, view?.copy?.at]
+    const host = view?.host ?? ''
+    const standby = view?.copy?.at ?? ''
     return { host: this.#peer(host), standby: this.#peer(standby), witness: this.#peer('buoy') }
   }
 

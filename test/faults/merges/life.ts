@@ -17,7 +17,10 @@ const { at, fault, folder, image, kept, life, scratch, seed } = JSON.parse(proce
 const dice = random(seed, 'life')
 const tell = (fact: Fact): void => void writeSync(1, `${JSON.stringify(fact)}\n`)
 const filler = join(folder, 'filler')
-let [steps, calls, isFull, isCounting] = [0, 0, false, false]
+let steps = 0
+let calls = 0
+let isFull = false
+let isCounting = false
 let writing: Promise<void> = Promise.resolve()
 let host: HeldHost
 

@@ -185,7 +185,8 @@ testProp(
 )
 
 test('the estimate for a move compares a sample, wherever on the disk the new blocks are', (t) => {
-  const [block, chunks] = [4_096, 1_000]
+  const block = 4_096
+  const chunks = 1_000
   const held = imageOfBlocks(range(0, 4 * chunks), 4 * block)
   // Each chunk has one new block, and those of the last third have three.
   const isNew = (n: number): boolean => n % 4 === 0 || (n % 4 !== 3 && n > (8 * chunks) / 3)

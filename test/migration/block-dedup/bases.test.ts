@@ -22,7 +22,8 @@ function prints(image: number, first: number, count: number): Uint8Array {
   const list = new Uint8Array(count * FINGERPRINT_BYTES)
   for (let at = 0; at < count; at++) {
     const block = image * 2 ** 22 + first + at + 1
-    const [high, low] = [Math.imul(block, 0x9e3779b1) >>> 8, Math.imul(block ^ 0x5bd1e995, 0x85ebca6b) >>> 8]
+    const high = Math.imul(block, 0x9e3779b1) >>> 8
+    const low = Math.imul(block ^ 0x5bd1e995, 0x85ebca6b) >>> 8
     setFingerprint(list, at, high * 2 ** 24 + low)
   }
   return list

@@ -11,7 +11,10 @@ function levelsOf({ mbit, wireMiB, usualMs }: Record<'mbit' | 'wireMiB' | 'usual
   const rate = new LinkRate()
   const pace = new DeltaPace(rate)
   const partMs = SWARM_PART_BYTES / (mbit * 125)
-  let [levels, level, askedMs, nowMs] = ['', pace.level, 0, 0]
+  let levels = ''
+  let level = pace.level
+  let askedMs = 0
+  let nowMs = 0
   for (let batch = 0; batch < 5; batch++) {
     levels += level
     nowMs = Math.max(nowMs, askedMs + usualMs * (level === 9 ? 3 : 1)) + partMs

@@ -24,7 +24,9 @@ function diskOf(letters: string) {
   }
 }
 
-const [far, near, used] = [diskOf('axyd'), diskOf('abxd'), diskOf('abcde')]
+const far = diskOf('axyd')
+const near = diskOf('abxd')
+const used = diskOf('abcde')
 const manifests = {
   get(image: string, done: Done<Manifest>) {
     const found = [far, near].find(({ manifest }) => manifest.image === image)

@@ -41,7 +41,8 @@ testProp(
     const disk = Buffer.alloc(bytes)
     image.copy(disk)
     const copy = Buffer.from(disk)
-    const [encoder, decoder] = [new DiskEncoder(read, 5), new DiskDecoder(read, 5)]
+    const encoder = new DiskEncoder(read, 5)
+    const decoder = new DiskDecoder(read, 5)
     const send = (position: number, end: number): void => {
       const part = encoder.encode({ disk: 0, position, content: disk.subarray(position, end) })
       for (const each of part === undefined ? [] : decoder.decode(part)) copy.set(each.content, each.position)

@@ -82,7 +82,8 @@ test('carries a guest between two peers', async (t) => {
   writeFileSync(join(folder, `${b.self}-${images[0]}.raw`), disk)
   const delay = monitorEventLoopDelay({ resolution: 1 })
   delay.enable()
-  const [startMs, cpu] = [performance.now(), process.cpuUsage()]
+  const startMs = performance.now()
+  const cpu = process.cpuUsage()
   const migrationStream = ends.a.open({ ...order, peer: b.self })
   await send(migrationStream, stream, changed)
   const ms = performance.now() - startMs

@@ -107,7 +107,8 @@ const order = { m: M, vm: 'vm1', images }
 
 test('carries memory and changed blocks, and little more than what differs', async (t) => {
   const stage = new Stage(1)
-  const [a, b] = [stage.start('a'), stage.start('b')]
+  const a = stage.start('a')
+  const b = stage.start('b')
   const { arrived, incoming } = receiver(disk)
   b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
   const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
@@ -131,7 +132,8 @@ for (const [what, preparedFor, expected] of [
       calls.push('opened')
       return { ...codecs.encoder(...args), close: () => void calls.push('closed') }
     }
-    const [a, b] = [stage.start('a', { ...codecs, encoder }), stage.start('b')]
+    const a = stage.start('a', { ...codecs, encoder })
+    const b = stage.start('b')
     a.migrationStreams.prepare({ ...order, images: preparedFor, peer: 'b' })
     await stage.settle(new Promise((resolve) => stage.world.after(100, resolve)))
     t.deepEqual(calls, ['opened'])
@@ -150,7 +152,8 @@ test('zeros replace what the destination has, also blocks sent before, and free 
   const size = { bytes: CHUNK + 1024 ** 3, chunkBytes: CHUNK }
   const read: ReadChunks = (places) => places.map(({ index }) => disk.subarray(0, index === 0 ? CHUNK : 0))
   const terms = { images: [size], versionBytes: 0 }
-  const [encoder, decoder] = [new GuestEncoder(terms, read), new GuestDecoder(terms, read)]
+  const encoder = new GuestEncoder(terms, read)
+  const decoder = new GuestDecoder(terms, read)
   const copy = Buffer.concat([disk.subarray(0, CHUNK), Buffer.alloc(2 * CHUNK)])
   const written = encoder.blocks({ disk: 0, position: 2 * CHUNK, content: incompressible(8_192, 1) })
   const trimmed = encoder.zeros({ disk: 0, position: 4_096, length: size.bytes - 4_096 })
@@ -162,7 +165,8 @@ test('zeros replace what the destination has, also blocks sent before, and free 
 
 test('the source learns why the destination has closed a migration stream', async (t) => {
   const stage = new Stage(1)
-  const [a, b] = [stage.start('a'), stage.start('b')]
+  const a = stage.start('a')
+  const b = stage.start('b')
   const failure = { code: 'HYPERVISOR', vm: 'web', why: 'QEMU at the destination has ended' } as const
   const { incoming } = receiver(disk, async () => expected.close(failure))
   const expected = b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
@@ -191,7 +195,8 @@ test('goes on after every cut', async (t) => {
   for (const seed of seedsUpTo(6)) {
     const stage = new Stage(seed, { uplinkMbit: 1 })
     const dice = stage.world.random('cuts')
-    const [a, b] = [stage.start('a'), stage.start('b')]
+    const a = stage.start('a')
+    const b = stage.start('b')
     const { arrived, incoming } = receiver(disk)
     b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
     const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
@@ -250,7 +255,8 @@ test('the way back sends only what has changed, while both ends remember the gue
 
 test('reads that follow each other share a frame, until a pause is near', async (t) => {
   const stage = new Stage(1)
-  const [a, b] = [stage.start('a'), stage.start('b')]
+  const a = stage.start('a')
+  const b = stage.start('b')
   const { arrived, incoming } = receiver(disk)
   b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
   const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
@@ -277,7 +283,8 @@ test('the end waits for little more than the link', async (t) => {
     [5, 60],
   ] as const) {
     const stage = new Stage(1, { uplinkMbit, wanMs: { min: latencyMs, max: latencyMs } })
-    const [a, b] = [stage.start('a'), stage.start('b')]
+    const a = stage.start('a')
+    const b = stage.start('b')
     const { arrived, incoming } = receiver(disk)
     b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
     const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
@@ -311,7 +318,8 @@ for (const [what, backlogBytes, isCut, landsSoon] of [
 ] as const)
   test(`the end ${landsSoon ? 'lands' : 'does not land'} soon when it is ${what}`, async (t) => {
     const stage = new Stage(1, { uplinkMbit: 5, wanMs: { min: 40, max: 40 } })
-    const [a, b] = [stage.start('a'), stage.start('b')]
+    const a = stage.start('a')
+    const b = stage.start('b')
     b.migrationStreams.expect({ ...order, peer: 'a' }, receiver(disk).incoming)
     const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
     const pause = (ms: number) => stage.settle(new Promise<void>((resolve) => stage.world.after(ms, resolve)))

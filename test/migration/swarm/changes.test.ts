@@ -60,7 +60,8 @@ function scene(t: ExecutionContext, later: Image = second) {
           ? handlers
           : {
               channel(peer, channel) {
-                const [send, onFrame] = [channel.send.bind(channel), channel.onFrame.bind(channel)]
+                const send = channel.send.bind(channel)
+                const onFrame = channel.onFrame.bind(channel)
                 channel.send = (head, payload) => send(filter(head, 'said'), payload)
                 channel.onFrame = (take) => onFrame((frame) => take(filter(frame, 'heard')))
                 handlers.channel?.(peer, channel)
@@ -170,7 +171,8 @@ for (const isNamed of [true, false])
         unlisted: [image],
         ...(!isNamed && { points: [image] }),
       })
-    const [host, holder] = [peerWith('host', after), peerWith('holder', before)]
+    const host = peerWith('host', after)
+    const holder = peerWith('holder', before)
     const fetched = stage.fetch(holder, after, [host], isNamed ? { like: before.manifest.image } : {})
     stage.world.run(10_000)
     t.is(reportOf(t, fetched).matchedBytes, 30 * 4_096)
@@ -178,7 +180,8 @@ for (const isNamed of [true, false])
   })
 
 test('an image that resembles no other waits for no block list', (t) => {
-  const [other, delta] = [imageOfBlocks(range(0, 128)), imageOfBlocks(range(200, 328))]
+  const other = imageOfBlocks(range(0, 128))
+  const delta = imageOfBlocks(range(200, 328))
   const stage = new Stage(4)
   const peerWith = (id: string, image: Image): Peer =>
     stage.peer(id, id, [{ image }], undefined, undefined, {
@@ -186,7 +189,8 @@ test('an image that resembles no other waits for no block list', (t) => {
       unlisted: [image],
       listsMs: 50_000,
     })
-  const [host, holder] = [peerWith('host', delta), peerWith('holder', other)]
+  const host = peerWith('host', delta)
+  const holder = peerWith('holder', other)
   stage.fetch(holder, delta, [host], { like: BLANK.image })
   stage.world.run(2_000)
   t.true(holds(holder, delta))

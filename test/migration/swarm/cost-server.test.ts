@@ -36,7 +36,8 @@ function stageOf(): { stage: Stage; source: Peer; peer: Peer } {
       () => [],
       { blocks: true },
     )
-  const [source, peer] = [peerOf('source', [{ image }]), peerOf('peer', [])]
+  const source = peerOf('source', [{ image }])
+  const peer = peerOf('peer', [])
   stage.world.run(500)
   return { stage, source, peer }
 }

@@ -12,7 +12,9 @@ test('first copies hold up neither a replica nor a pull', (t) => {
 })
 
 test('the source with the fewest downloads goes first, and of equals the oldest request', (t) => {
-  const [busy, quiet, later] = [from('busy', 'replica'), from('quiet', 'replica'), from('later', 'replica')]
+  const busy = from('busy', 'replica')
+  const quiet = from('quiet', 'replica')
+  const later = from('later', 'replica')
   t.is(nextDownload([from('busy', 'replica')], [busy, quiet, later]), quiet)
 })
 

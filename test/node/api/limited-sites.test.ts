@@ -108,7 +108,9 @@ class Shops extends Mesh {
 
 const LAPTOPS = ['Abc1', 'Abc2'].map((end) => `12D3KooW${'1'.repeat(40)}${end}`)
 const mesh = new Shops()
-const [db, own, till] = [mesh.till('aa', 'db'), mesh.till('bb'), mesh.till('cc')]
+const db = mesh.till('aa', 'db')
+const own = mesh.till('bb')
+const till = mesh.till('cc')
 mesh.done('aa-1', 'vm.protect', { name: till, changes: { replicas: ['aa'], rpo: '1m' } })
 mesh.until('aa has a replica', () => mesh.context('aa-1').points.holdings.of(till).length > 0, 120_000)
 
@@ -165,7 +167,8 @@ test.serial('each command of the mesh about another site is refused', (t) => {
   mesh.done('aa-1', 'network.create', { name: 'lan', subnet: '10.77.0.0/16' })
   const token = mesh.done('aa-1', 'token.create').id
   const { state } = mesh.context('aa-1').agreement.mesh
-  const [peer, from] = [mesh.id('cc-1'), mesh.id('bb-1')]
+  const peer = mesh.id('cc-1')
+  const from = mesh.id('bb-1')
   const [site, network = ''] = [state.peers[peer]?.site, ...Object.keys(state.networks ?? {})]
   const to = state.peers[from]?.site
   const fields = { peer, host: peer, issuer: peer, site, siteName: 'cc', from: site, to, vm: till, network }
@@ -369,7 +372,8 @@ long('the VMs that had moved to a site are given up with it', (t) => {
 
 long('no peer follows the recovery of a limited site until its root confirms it', (t) => {
   const mesh = new Shops()
-  const [before, shop] = [mesh.generation('aa-1'), mesh.host('bb-1')]
+  const before = mesh.generation('aa-1')
+  const shop = mesh.host('bb-1')
   shop.kill()
   shop.recover('mesh', () => shop.start())
   mesh.run(40_000)

@@ -269,12 +269,14 @@ long('replicas go on, and only a signer declares the site lost', async (t) => {
 
 long("entries of the mesh's log bring in neither a VM, a wish nor a host", async (t) => {
   const mesh = sitesOf(2, 3)
-  const [web, own] = [mesh.running('web', 'aa-1'), mesh.running('own', 'bb-1')]
+  const web = mesh.running('web', 'aa-1')
+  const own = mesh.running('own', 'bb-1')
   must(mesh.plain('bb-1', 'peer.remove', { name: 'bb-3' }))
   const joining = mesh.host('bb-3')
   joining.kill()
   mesh.close('bb')
-  const [aa, bb] = [mesh.context('aa-1').config.identity, mesh.context('bb-1').config.identity]
+  const aa = mesh.context('aa-1').config.identity
+  const bb = mesh.context('bb-1').config.identity
   const follower = mesh.cluster.leader('mesh')?.terms.name === 'aa-1' ? 'aa-2' : 'aa-1'
   t.is(mesh.forge({ kind: 'peer-remove', peer: bb.peer, nowMs: 0, orphans: 0 }, follower), 'unsigned')
 

@@ -20,7 +20,8 @@ test('a line is JSON with its level, and no secret', (t) => {
 })
 
 test('a line is written whole, and one that is given up does not spoil the next', (t) => {
-  let [text, room] = ['', 0]
+  let text = ''
+  let room = 0
   const write = lineWriter((bytes, at) => {
     if (room === 0) throw Object.assign(new Error('full'), { code: 'EAGAIN' })
     const taken = Buffer.from(bytes).toString('utf8', at, at + Math.min(2, room))

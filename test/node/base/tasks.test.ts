@@ -80,7 +80,8 @@ test('results keep the order of their items', (t) => {
 test('items in order end at the first failure, and may be many', (t) => {
   const { world, tasks } = begin()
   const failure = failed({ code: 'CANCELLED', what: 'it' })
-  const [begun, ends]: [number[], Outcome<number[]>[]] = [[], []]
+  const begun: number[] = []
+  const ends: Outcome<number[]>[] = []
   const run = (item: number, done: Done<number>): void => {
     begun.push(item)
     if (item === 2) tasks.after(10, () => done(ok(item)))

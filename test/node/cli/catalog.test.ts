@@ -6,15 +6,15 @@ import { ok } from '../../../protocols/outcome.ts'
 import { Mirror } from '../../lab/mirror.ts'
 import { fakeIo, imageView, jobView, refusing, type Replies, served, type } from './support.ts'
 
-const [SHORT, LONG, OTHER] = ['a'.repeat(64), 'b'.repeat(128), 'c'.repeat(64)]
+const SHORT = 'a'.repeat(64)
+const LONG = 'b'.repeat(128)
+const OTHER = 'c'.repeat(64)
 const DEBIAN = 'cloud.debian.org/images/cloud/trixie/latest'
 const imported = { ...jobView, kind: 'image-import', state: 'done', endedAt: jobView.startedAt }
 
 async function open(t: ExecutionContext, replies: Replies = {}) {
-  const [mirror, peer] = [
-    new Mirror(),
-    await served({ 'job.show': imported, 'host.abilities': {}, ...replies }),
-  ]
+  const mirror = new Mirror()
+  const peer = await served({ 'job.show': imported, 'host.abilities': {}, ...replies })
   const file = join(peer.dir, 'catalog.yaml')
   await mirror.open(file)
   t.teardown(() => (mirror.close(), peer.end()))

@@ -241,10 +241,8 @@ test('each value of --nic and --label is kept or refused', async (t) => {
   t.teardown(() => peer.end())
   const create = (flags: string): ReturnType<typeof type> =>
     type(peer, `vm create web --image a --no-start ${flags}`.split(' '))
-  const [four, six] = [
-    'address=192.0.2.10/24,gateway=192.0.2.1',
-    'address=2001:db8::a/64,gateway=2001:db8::1',
-  ]
+  const four = 'address=192.0.2.10/24,gateway=192.0.2.1'
+  const six = 'address=2001:db8::a/64,gateway=2001:db8::1'
   const both = {
     address: '192.0.2.10/24',
     gateway: '192.0.2.1',

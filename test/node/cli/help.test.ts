@@ -24,7 +24,8 @@ test('each command of a grouped list has one group', (t) => {
 })
 
 test('godwit alone fits a screen, and its help has the daily commands first', async (t) => {
-  const [alone, help] = [fakeIo(), fakeIo()]
+  const alone = fakeIo()
+  const help = fakeIo()
   t.deepEqual([await runCli([], alone), await runCli(['--help'], help)], [2, 0])
   t.true(linesOf(alone.stderr) <= SCREEN_LINES)
   t.regex(help.stdout, /Every day:\n {2}status [^]*Run workloads:\n {2}vm [^]*Options:/)

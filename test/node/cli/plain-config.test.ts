@@ -9,7 +9,8 @@ import { SOCKET_NAME } from '../../../node/base/config/config-keys.ts'
 test('a command finds the same peer whether or not it reads the whole file, and checks a file that has changed', async (t) => {
   const cwd = mkdtempSync(join(tmpdir(), 'godwit-'))
   t.teardown(() => rmSync(cwd, { recursive: true }))
-  const [config, socket] = [join(cwd, 'peer.yaml'), join(cwd, 'data', SOCKET_NAME)]
+  const config = join(cwd, 'peer.yaml')
+  const socket = join(cwd, 'data', SOCKET_NAME)
   mkdirSync(join(cwd, 'data'))
   writeFileSync(socket, '')
   /** `startS`: when the peer started, from now. */

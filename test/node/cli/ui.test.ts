@@ -9,7 +9,8 @@ import { ok } from '../../../protocols/outcome.ts'
 import { fakeIo, jobView, served, type } from './support.ts'
 
 async function open(t: ExecutionContext, replies: object = { 'job.show': { ...jobView, state: 'done' } }) {
-  const [peer, printed] = [await served(replies), Promise.withResolvers<string>()]
+  const peer = await served(replies)
+  const printed = Promise.withResolvers<string>()
   const io = fakeIo({ out: printed.resolve })
   const ended = type(peer, ['ui'], io)
   t.teardown(async () => {

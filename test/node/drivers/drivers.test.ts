@@ -42,7 +42,8 @@ const stateOf = (mesh: Mesh, vm: string): string | undefined => mesh.context('aa
 /** Two sites of one host. `box` and `web` run on the first. */
 function scene(first: Parts, second: Parts) {
   const mesh = new Mesh(['aa', 'bb'].map((name) => ({ name, peers: 1 })))
-  const [here, there] = [install(mesh, 'aa-1', first), install(mesh, 'bb-1', second)]
+  const here = install(mesh, 'aa-1', first)
+  const there = install(mesh, 'bb-1', second)
   const web = mesh.running('web', 'aa-1')
   const created = mesh.create('box')
   const id = created.ok ? created.value.id : ''

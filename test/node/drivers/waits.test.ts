@@ -4,7 +4,8 @@ import { pacedTurns } from '../../../node/drivers/common/waits.ts'
 test('paced work runs two at a time, in order, also after a failure', async (t) => {
   const paced = pacedTurns(2, 60_000)
   const begun: number[] = []
-  let [running, most] = [0, 0]
+  let running = 0
+  let most = 0
   const work = async (n: number): Promise<number> => {
     begun.push(n)
     most = Math.max(most, ++running)

@@ -88,7 +88,8 @@ test('two scrapes do not add up, odd values are left out, labels are escaped, se
       value: 1,
     })),
   }
-  const [first, second] = [await text(values), await text(values)]
+  const first = await text(values)
+  const second = await text(values)
   t.deepEqual(first, second)
   const lines = first.ok ? first.value.split('\n') : []
   t.is(lines.filter((line) => line.startsWith('godwit_peer_up{')).length, 1_024)

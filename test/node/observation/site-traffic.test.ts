@@ -89,7 +89,8 @@ test('an idle host writes four times an hour; a crash loses no move, and a stop 
 })
 
 test('a host that is down stays in the total until the month ends', (t) => {
-  const [host, other] = [new Host(), new Host()]
+  const host = new Host()
+  const other = new Host()
   other.run(1, { raft: 500 })
   host.other = { traffic: other.traffic.report(), atMs: 0 }
   host.run(2, { raft: 10 })

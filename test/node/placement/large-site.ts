@@ -10,7 +10,9 @@ import { Mesh } from '../mesh.ts'
 import type { Context } from '../../../node/features/context.ts'
 import { loadHandler } from '../../../node/api/dispatch.ts'
 
-const [HOSTS, RACK, VMS] = [256, 8, 4_000]
+const HOSTS = 256
+const RACK = 8
+const VMS = 4_000
 
 /** VM n is on host n % 256, where it keeps all of these. */
 export const rulesOfVm = (n: number): Rules => ({
@@ -121,7 +123,8 @@ export class LargeSite {
     const answers: Outcome<unknown>[] = []
     const done: Done<unknown> = (outcome) => void answers.push(outcome)
     world.after(0, () => new Runner(this.#context.ports.clock).run(request(this.#context), done))
-    let [lastMs, longestMs] = [cpuMs(), 0]
+    let lastMs = cpuMs()
+    let longestMs = 0
     while (answers[0] === undefined)
       world.run(world.nowMs + 10, () => {
         const nowMs = cpuMs()

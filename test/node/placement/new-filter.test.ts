@@ -11,7 +11,9 @@ const mesh = new Mesh([
   { name: 'aa', peers: 3 },
   { name: 'bb', peers: 1 },
 ])
-const [one] = [mesh.running('db-1', 'aa-1'), mesh.running('db-2', 'aa-2'), mesh.running('db-9', 'bb-1')]
+const one = mesh.running('db-1', 'aa-1')
+mesh.running('db-2', 'aa-2')
+mesh.running('db-9', 'bb-1')
 mesh.running('web', 'aa-1')
 
 const WHY = 'has a database already'

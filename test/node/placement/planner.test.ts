@@ -9,7 +9,9 @@ import { finish } from '../../../node/placement/planner/work.ts'
 import { fc, testProp } from '../../properties.ts'
 import { day, host, largeSite, STEP_MS, vm } from './planner-sites.ts'
 
-const [a, b, c] = [host('a'), host('b'), host('c')]
+const a = host('a')
+const b = host('b')
+const c = host('c')
 const asleep = host('z', 16, { state: 'asleep' })
 const draining = host('a', 16, { state: 'draining' })
 const lost = host('a', 16, { state: 'lost' })
@@ -28,11 +30,9 @@ const crowded = (more: Partial<SnapshotVm> = {}): SnapshotVm[] => [
   vm('web', 'a', 2, { ...busy(3), ...more }),
 ]
 const OVERLOAD = 'the VMs of a need 150 % of its CPU'
-const [POWER, SPARE, EVEN]: [Partial<Policy>, Partial<Policy>, Partial<Policy>] = [
-  { goals: [...DEFAULT_POLICY.goals, 'power'] },
-  { goals: [...DEFAULT_POLICY.goals, 'spare', 'power'], keepsSpare: true },
-  { goals: [...DEFAULT_POLICY.goals, 'evenness'] },
-]
+const POWER: Partial<Policy> = { goals: [...DEFAULT_POLICY.goals, 'power'] }
+const SPARE: Partial<Policy> = { goals: [...DEFAULT_POLICY.goals, 'spare', 'power'], keepsSpare: true }
+const EVEN: Partial<Policy> = { goals: [...DEFAULT_POLICY.goals, 'evenness'] }
 
 const short = (step: Step): string =>
   step.kind === 'move' ? `${step.vm}>${step.to}` : `${step.kind} ${step.host}`
@@ -366,7 +366,8 @@ test('the work for all losses is bounded when every host has a VM that fits nowh
     ...[0, 1, 2].map((k) => vm(`v${k}-${n}`, id, 2, apart({ group: `g${k}-${n % 2}` }))),
   ])
   const search = losses({ hosts, vms, stepMs: STEP_MS }, DEFAULT_POLICY)
-  let [next, slices] = [search.next(), 0]
+  let next = search.next()
+  let slices = 0
   while (next.done !== true && slices++ < 5_000) next = search.next()
   t.deepEqual(
     next.value?.map(({ stranded }) => stranded),

@@ -41,12 +41,14 @@ test('a disk that the record gains is made at the next start, and the first disk
 
 test('a VM whose guest its driver cannot tell is neither started nor given away, and the others go on', (t) => {
   const mesh = new Mesh(SITES)
-  const [id, other] = [mesh.running('web', 'aa-1'), mesh.running('db', 'aa-1')]
+  const id = mesh.running('web', 'aa-1')
+  const other = mesh.running('db', 'aa-1')
   const host = mesh.host('aa-1')
   const seen = { isHidden: true, starts: 0 }
   host.driversOf = (qemu) => {
     const { guests } = qemu
-    const [inspect, start] = [guests.inspect.bind(guests), guests.start.bind(guests)]
+    const inspect = guests.inspect.bind(guests)
+    const start = guests.start.bind(guests)
     const tell = (event: MachineEvent): void => host.hypervisor.host.listener?.(event)
     guests.start = (machine, done) => {
       seen.starts++

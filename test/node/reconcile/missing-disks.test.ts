@@ -5,7 +5,8 @@ import { long } from '../../tier.ts'
 
 type Stage = Parameters<Parameters<typeof simulated>[0]>[0]
 
-const [SLOT, CHUNK] = [1, 3]
+const SLOT = 1
+const CHUNK = 3
 
 /** A VM on harbour-2 that has written to its second disk. */
 async function till(t: ExecutionContext, stage: Stage, flags: string) {

@@ -8,7 +8,8 @@ import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 
 const m = `01J${'0'.repeat(23)}`
 const vm = (n: number): string => `harbour1-01J${String(n).padStart(23, '0')}`
-const [host, other] = ['anna11111111111111', 'bob11111111111111']
+const host = 'anna11111111111111'
+const other = 'bob11111111111111'
 const spec = (more: object = {}): string =>
   JSON.stringify({ cpus: 1, memoryMiB: 64, disks: [], labels: {}, ...more })
 const WEB = spec({ dependsOn: ['db'] })

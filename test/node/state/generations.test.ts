@@ -8,8 +8,10 @@ const site = '01JD00000000000000000SITEA'
 const peer = '12D3KooWAnna'
 /** By ordinal and mark: A and B are of one log, B the higher number; C is of A. */
 const begun = (after: number, mark: number): number => nextGeneration(after, () => mark / 2 ** 16)
-const [A, B] = [begun(0, 100), begun(0, 200)]
-const [C, D] = [begun(A, 50), begun(B, 60)]
+const A = begun(0, 100)
+const B = begun(0, 200)
+const C = begun(A, 50)
+const D = begun(B, 60)
 
 function founded(): MeshState {
   const state = emptyMesh()

@@ -6,11 +6,15 @@ import { ENDED_TOKENS } from '../../../protocols/features.ts'
 import { TOKENS_MAX } from '../../../protocols/limits.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [anna, bob, cora] = ['anna11111111111111', 'bob11111111111111', 'cora11111111111111'] as const
-const [harbour, hill] = ['harbour1', 'hill1111'] as const
+const anna = 'anna11111111111111'
+const bob = 'bob11111111111111'
+const cora = 'cora11111111111111'
+const harbour = 'harbour1'
+const hill = 'hill1111'
 const secretHash = 'f'.repeat(64)
 const vm = `${harbour}-${ulid(7)}`
-const [m, later] = [ulid(50), ulid(51)]
+const m = ulid(50)
+const later = ulid(51)
 const SPEC = JSON.stringify({ cpus: 1, memoryMiB: 64, disks: [{}], labels: {} })
 const disks = [{ image: 'c'.repeat(64), bytes: 4096 }]
 

@@ -19,8 +19,11 @@ import type { Code } from '../../../protocols/errors.ts'
 import { FEATURE_LEVEL, REMOVERS } from '../../../protocols/features.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [anna, bob, cora] = ['anna11111111111111', 'bob11111111111111', 'cora11111111111111'] as const
-const [harbour, hill] = ['harbour1', 'hill1111'] as const
+const anna = 'anna11111111111111'
+const bob = 'bob11111111111111'
+const cora = 'cora11111111111111'
+const harbour = 'harbour1'
+const hill = 'hill1111'
 const vm = `${harbour}-${ulid(7)}`
 const m = ulid(50)
 const one: Epoch = [0, 1, 0, 1]

@@ -9,12 +9,13 @@ import type { codec } from '../../../protocols/codec.ts'
 import type * as envelope from '../../../protocols/raft/envelope.ts'
 
 const ulid = (n: number): string => `01J0000000000000000000${String(n).padStart(4, '0')}`
-const [a, b, c, d] = ['anna11111111111111', 'bert11111111111111', 'cara11111111111111', 'dana11111111111111']
+const a = 'anna11111111111111'
+const b = 'bert11111111111111'
+const c = 'cara11111111111111'
+const d = 'dana11111111111111'
 const vm = (n: number): string => `harbour1-${ulid(n)}`
-const [first, second] = [
-  [0, 1, 0, 1],
-  [0, 1, 0, 2],
-]
+const first = [0, 1, 0, 1]
+const second = [0, 1, 0, 2]
 const spec = (more: object = {}): string =>
   JSON.stringify({ name: 'web', cpus: 1, memoryMiB: 256, disks: [{ image: 'base' }], labels: {}, ...more })
 const image = 'a'.repeat(64)

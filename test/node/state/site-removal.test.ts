@@ -5,8 +5,11 @@ import { type MeshCommand, applyMesh } from '../../../node/state/mesh-machine.ts
 import type { Outcome } from '../../../protocols/outcome.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [anna, bob, cora] = ['anna11111111111111', 'bob11111111111111', 'cora11111111111111'] as const
-const [harbour, hill] = ['harbour1', 'hill1111'] as const
+const anna = 'anna11111111111111'
+const bob = 'bob11111111111111'
+const cora = 'cora11111111111111'
+const harbour = 'harbour1'
+const hill = 'hill1111'
 const secretHash = 'f'.repeat(64)
 
 const founded: MeshCommand = {

@@ -8,10 +8,13 @@ import type { Code } from '../../../protocols/errors.ts'
 import { fc, testProp } from '../../properties.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [here, there] = ['harbour1', 'hill1111'] as const
-const [a, b] = ['anna11111111111111', 'bob11111111111111'] as const
+const here = 'harbour1'
+const there = 'hill1111'
+const a = 'anna11111111111111'
+const b = 'bob11111111111111'
 const vm = (n: number): string => `${here}-${ulid(n)}`
-const [m, later] = [ulid(50), ulid(51)]
+const m = ulid(50)
+const later = ulid(51)
 const one: Epoch = [0, 1, 0, 1]
 const two: Epoch = [0, 1, 0, 2]
 const disks = [{ image: 'c'.repeat(64), bytes: 4096 }]

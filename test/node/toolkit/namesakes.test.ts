@@ -107,7 +107,8 @@ test.serial(
   'a VM that a recovered log lacks comes back only by force while a host has not reported',
   withTills(async (t, { run, running, stage }) => {
     await run('vm delete hill/till --yes')
-    const [keeper, other] = [stage.cluster.host('hill-1'), stage.cluster.host('hill-2')]
+    const keeper = stage.cluster.host('hill-1')
+    const other = stage.cluster.host('hill-2')
     await stage.linger()
     other.cutPower()
     keeper.stop(() => keeper.recover('site/hill', () => keeper.start(() => {})))

@@ -7,7 +7,8 @@ const specWith = (nic: object) =>
   vmSpec.parse({ name: 'web', disks: [{ image: 'base' }], nics: [{ kind: 'user', ...nic }] })
 
 test('the MAC address that a restore has kept is no drift, and outlasts a change of its card', (t) => {
-  const [file, next] = [specWith({}), specWith({ forwards: ['8080:80'] })]
+  const file = specWith({})
+  const next = specWith({ forwards: ['8080:80'] })
   const restored = { ...specWith({ mac: MAC }), applied: appliedOf(file, undefined) }
   t.deepEqual(compareSpecs(restored, file, undefined, false).keys, [])
   t.deepEqual(compareSpecs(restored, next, undefined, false).keys, [{ key: 'nics', kind: 'change' }])

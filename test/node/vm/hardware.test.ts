@@ -88,7 +88,8 @@ function flashWith(...variables: string[]): Buffer {
 }
 
 test('Secure Boot goes on and off, and the guest keeps its own variables', (t) => {
-  const [own, template] = [flashWith('Boot0001=own', 'db=own'), flashWith('PK=new', 'db=new')]
+  const own = flashWith('Boot0001=own', 'db=own')
+  const template = flashWith('PK=new', 'db=new')
   const on = withSecureBoot(own, template) as Buffer
   t.deepEqual(on.toString('utf16le').match(/\w+=\w+/g), ['Boot0001=own', 'db=own', 'PK=new'])
   t.is(withSecureBoot(on, template), on)
@@ -105,7 +106,8 @@ function host(id: string, arch: string, driver = 'kvm', hardware = ['x86-64', 'a
   return { id, name: id, capacity, committed, vms: [], available: true, why: '', published: { abilities } }
 }
 
-const [pc, pi] = [host('pc', 'x86_64'), host('pi', 'aarch64')]
+const pc = host('pc', 'x86_64')
+const pi = host('pi', 'aarch64')
 const PLACES: [what: string, keys: object, hosts: Host[], able: string][] = [
   ['x86-64 in a mixed site', {}, [pc, pi], 'pc'],
   ['arm64 in a mixed site', ARM, [pc, pi], 'pi'],

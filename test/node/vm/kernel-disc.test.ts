@@ -5,7 +5,9 @@ import { keepingKernel, withKernel } from '../../../node/vm/kernel-disc.ts'
 import { vmSpec } from '../../../node/vm/spec-checks.ts'
 import type { VmSpec } from '../../../node/vm/spec.ts'
 
-const [IMAGE, CHANGES, DATA] = [{ image: 'app' }, { sizeMiB: 64 }, { sizeMiB: 16, mount: '/data' }]
+const IMAGE = { image: 'app' }
+const CHANGES = { sizeMiB: 64 }
+const DATA = { sizeMiB: 16, mount: '/data' }
 const KERNEL = { image: 'kernel-x86-64', media: 'cdrom' }
 const specWith = (keys: object = {}): VmSpec =>
   vmSpec.parse({ name: 'app', runtime: 'container', isolation: 'vm', disks: [IMAGE, CHANGES], ...keys })

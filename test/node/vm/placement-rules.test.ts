@@ -56,8 +56,11 @@ test('a spec is refused at the line of its contradiction', (t) => {
 
 test('rules of several VMs contradict each other, also by way of a third', (t) => {
   const vm = (name: string, placement: Rules) => ({ name, labels: {}, placement })
-  const [x, y, apart] = [{ group: 'x' }, { group: 'y' }, [{ group: 'db' }]]
-  const [a, c] = [vm('a', { apart, together: [x] }), vm('c', { apart, together: [y] })]
+  const x = { group: 'x' }
+  const y = { group: 'y' }
+  const apart = [{ group: 'db' }]
+  const a = vm('a', { apart, together: [x] })
+  const c = vm('c', { apart, together: [y] })
   t.is(contradiction(a, [c]), undefined)
   t.regex(
     contradiction(vm('b', { together: [x, y] }), [a, c]) ?? '',

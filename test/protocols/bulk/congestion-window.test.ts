@@ -55,7 +55,9 @@ function run({ mbit, rttMs, sockets, isBothWays = false, restMs, returnQueueMs =
   /** When each direction of the link has sent everything that waits. */
   const freeMs = [0, 0] as [number, number]
   const events: (() => void)[][] = []
-  let [bytes, queueMs, nowMs] = [0, 0, 0]
+  let bytes = 0
+  let queueMs = 0
+  let nowMs = 0
   /** Sends bytes through one direction of the link, in order. */
   const pass = (direction: number, length: number, then: () => void): void => {
     freeMs[direction] = Math.max(freeMs[direction] as number, nowMs) + length / perMs

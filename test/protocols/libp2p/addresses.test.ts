@@ -44,7 +44,8 @@ const holesOf = async (t: ExecutionContext): Promise<string[]> => {
 }
 
 test.serial('addresses that do not answer do not use up the time of a good one', async (t) => {
-  const [a, b] = [await open(t), await open(t)]
+  const a = await open(t)
+  const b = await open(t)
   b.transport.allow(new Map([[a.transport.self, []]]))
   const addresses = [...(await holesOf(t)), ...b.transport.addresses()]
   a.transport.allow(new Map([[b.transport.self, addresses]]))
@@ -62,7 +63,8 @@ test.serial('a new peer finds the join listener among unreachable addresses', as
   })
   t.teardown(() => joinListener.close())
   const id = '01JZ0000000000000000000001'
-  const [secret, addresses] = [new Uint8Array(32), [...(await holesOf(t)), ...joinListener.addresses()]]
+  const secret = new Uint8Array(32)
+  const addresses = [...(await holesOf(t)), ...joinListener.addresses()]
   const outcome = await requestJoin({
     token: { mesh: welcome.meshId, id, secret, issuer: peerIdOf(issuer), addresses, expiresMs: 0 },
     privateKey: newPrivateKey(),
@@ -73,7 +75,8 @@ test.serial('a new peer finds the join listener among unreachable addresses', as
 })
 
 test.serial('the last good address is dialled first, and alone', async (t) => {
-  const [a, b] = [await open(t), await open(t)]
+  const a = await open(t)
+  const b = await open(t)
   let met = 0
   // It accepts connections and sends nothing.
   const mute = createServer((socket) => {
@@ -98,7 +101,8 @@ test.serial('the last good address is dialled first, and alone', async (t) => {
 
 test.serial('no other address is dialled during the handshake with one that answers', async (t) => {
   const begun: string[] = []
-  const [first, second] = [Promise.withResolvers<string>(), Promise.withResolvers<string>()]
+  const first = Promise.withResolvers<string>()
+  const second = Promise.withResolvers<string>()
   const discarded: string[] = []
   const race = firstOf(['first', 'second', 'third'], {
     dial: (address, _signal, answered) => {
@@ -120,7 +124,8 @@ test.serial('no other address is dialled during the handshake with one that answ
 })
 
 test.serial('a peer that is dialled by name has sockets for bulk', async (t) => {
-  const [a, b] = [await open(t), await open(t)]
+  const a = await open(t)
+  const b = await open(t)
   b.transport.serve(PROTOCOL, { channel: () => {} })
   b.transport.allow(new Map([[a.transport.self, []]]))
   a.transport.allow(new Map([[b.transport.self, [`/dns4/localhost/tcp/${portOf(b)}`]]]))
@@ -133,7 +138,9 @@ test.serial('a peer that is dialled by name has sockets for bulk', async (t) => 
 })
 
 test.serial('two peers that both changed their address find each other through a third', async (t) => {
-  const [a, b, third] = [await open(t), await open(t), await open(t)]
+  const a = await open(t)
+  const b = await open(t)
+  const third = await open(t)
   const old = ['/ip4/127.0.0.1/tcp/1']
   const known = [third.transport.self, third.transport.addresses()] as const
   third.transport.allow(new Map([a, b].map(({ transport }) => [transport.self, []])))

@@ -29,7 +29,9 @@ test('a ticket is valid once, for BULK_TICKET_MS, for an admitted peer', (t) => 
   let nowMs = 0
   const tickets = new Tickets(() => nowMs)
   const issue = (peer: PeerId): string => tickets.issue(peer, () => {})?.identity ?? 'none'
-  const [first, second, third] = [issue('a'), issue('a'), issue('b')]
+  const first = issue('a')
+  const second = issue('a')
+  const third = issue('b')
   t.like(tickets.take(first), { peer: 'a' })
   t.is(tickets.take(first), undefined)
   tickets.forget('b')
@@ -85,7 +87,8 @@ async function openEnd(t: ExecutionContext): Promise<End> {
 const ticketFrom = ({ sockets }: End): BulkAnswer => sockets.issue('b', PROTOCOL) as BulkAnswer
 
 test('a key opens a channel once', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const answer = ticketFrom(far)
   const channel = await near.sockets.dial('far', HOST, answer)
   t.not(channel, undefined)
@@ -98,7 +101,8 @@ test('a key opens a channel once', async (t) => {
 // Where many downloads begin at once, the first packets are lost: without patience, bulk would go over the control
 // connection.
 test('a handshake may take seconds', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const answer = ticketFrom(far)
   const [port = 0] = answer.ports
   const slow = createServer((socket) => {
@@ -116,14 +120,16 @@ test('a handshake may take seconds', async (t) => {
 })
 
 test('a port that does not answer does not use up the time of the next', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const answer = ticketFrom(far)
   const ports = [await blackHole(t), ...answer.ports]
   t.not(await near.sockets.dial('far', HOST, { ...answer, ports }), undefined)
 })
 
 test('closing does not wait for a handshake that is about to end', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   // The dialling end is done one message before the accepting end.
   const channel = (await near.sockets.dial('far', HOST, ticketFrom(far))) as Channel
   let isClosed = false
@@ -139,7 +145,8 @@ const impostors: [what: string, change: (answer: BulkAnswer) => BulkAnswer][] = 
 ]
 for (const [what, change] of impostors)
   test(`${what} opens no channel`, async (t) => {
-    const [near, far] = [await openEnd(t), await openEnd(t)]
+    const near = await openEnd(t)
+    const far = await openEnd(t)
     t.is(await near.sockets.dial('far', HOST, change(ticketFrom(far))), undefined)
     t.deepEqual(far.accepted, [])
   })
@@ -165,7 +172,8 @@ test('a server without the key is refused', async (t) => {
 })
 
 test('a peer that is no longer admitted loses its sockets and tickets', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const channel = (await near.sockets.dial('far', HOST, ticketFrom(far))) as Channel
   let closed = false
   channel.onClose(() => (closed = true))
@@ -241,7 +249,8 @@ test.serial(
     const { networks, close } = await openMesh(1)
     const other = await openMesh(1, { bulkListen: [] })
     t.teardown(async () => void (await Promise.all([close(), other.close()])))
-    const [a, b] = [networks[0] as Network, other.networks[0] as Network]
+    const a = networks[0] as Network
+    const b = other.networks[0] as Network
     a.transport.allow(new Map([[b.transport.self, b.transport.addresses()]]))
     b.transport.allow(new Map([[a.transport.self, a.transport.addresses()]]))
     await until(() => a.transport.connected().length === 1, TIMEOUT_MS)

@@ -33,7 +33,8 @@ const rawOf = ({ cert }: { cert: string }): Uint8Array => new X509Certificate(ce
 
 for (const [what, offMs] of OFF)
   test(`certificates are valid in both directions, also to peers that check dates: a clock ${what}`, async (t) => {
-    const [key, theirs] = [newPrivateKey(), newPrivateKey()]
+    const key = newPrivateKey()
+    const theirs = newPrivateKey()
     const ours = rawOf(await issueCertificate(loadPrivateKey(key)))
     t.is((await onHost(offMs, () => verifyPeerCertificate(ours))).toString(), peerIdOf(key))
     const dated = rawOf(await onHost(offMs, () => generateCertificate(loadPrivateKey(theirs))))
@@ -41,7 +42,8 @@ for (const [what, offMs] of OFF)
   })
 
 test('a certificate proves the peer whose key signed it, and no other', async (t) => {
-  const [peer, thief] = [loadPrivateKey(newPrivateKey()), loadPrivateKey(newPrivateKey())]
+  const peer = loadPrivateKey(newPrivateKey())
+  const thief = loadPrivateKey(newPrivateKey())
   await t.throwsAsync(verifyCertificate(undefined), { message: /no certificate/ })
   const stolen: PrivateKey = {
     ...peer,
@@ -59,7 +61,8 @@ test('a certificate proves the peer whose key signed it, and no other', async (t
 })
 
 test('released peers, which use libp2p’s own TLS, connect in both directions', async (t) => {
-  const [ours, released] = [await open(t, tls()), await open(t, datedTls())]
+  const ours = await open(t, tls())
+  const released = await open(t, datedTls())
   for (const [from, to] of [
     [ours, released],
     [released, ours],

@@ -56,7 +56,8 @@ async function open(t: ExecutionContext, near: End, far: End, lanes: boolean): P
 
 /** Sends so many frames; the returned function counts those that arrived, each in its turn. */
 function stream(from: Channel, to: Channel, frames: number): () => number {
-  let [sent, arrived] = [0, 0]
+  let sent = 0
+  let arrived = 0
   const send = (): void => {
     while (sent < frames && from.send(Uint8Array.of(sent), new Uint8Array(FRAME_BYTES).fill(sent++)));
   }
@@ -69,7 +70,8 @@ function stream(from: Channel, to: Channel, frames: number): () => number {
 }
 
 test('a channel that is slow on an empty link gets more lanes', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const [sink, source] = await open(t, near, far, true)
   const more = { lanes: 0 }
   source.onFrame(() => {})
@@ -87,7 +89,8 @@ test('a channel that is slow on an empty link gets more lanes', async (t) => {
 })
 
 test('the end that has dialled sends whole frames, each acknowledged once', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const [source, sink] = await open(t, near, far, true)
   const arrived = stream(source, sink, 20)
   await until(() => arrived() === 20, TIMEOUT_MS)
@@ -95,7 +98,8 @@ test('the end that has dialled sends whole frames, each acknowledged once', asyn
 })
 
 test('an invitation adds a lane to its channel only', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const answer = far.sockets.issue('near', PROTOCOL, 'lanes') as BulkAnswer
   await near.sockets.dial('far', HOST, answer)
   await until(() => far.accepted.length === 1, TIMEOUT_MS)
@@ -110,7 +114,8 @@ test('an invitation adds a lane to its channel only', async (t) => {
 })
 
 test('a channel survives the loss of a lane', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const pairs = [
     await open(t, near, far, false),
     await open(t, near, far, false),
@@ -122,7 +127,8 @@ test('a channel survives the loss of a lane', async (t) => {
     for (const pair of pairs.slice(1)) channel.add(pair[side])
     return channel
   }
-  const [sink, source] = [join(0), join(1)]
+  const sink = join(0)
+  const source = join(1)
   let closed = 0
   for (const end of [sink, source]) end.onClose(() => closed++)
   const arrived = stream(source, sink, 100)
@@ -136,7 +142,8 @@ test('a channel survives the loss of a lane', async (t) => {
 })
 
 test('a peer that sends malformed pieces is blamed, and its channel closes', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const wrong = [
     Uint8Array.of(9),
     packPiece('ack', 7),
@@ -157,7 +164,8 @@ test('a peer that sends malformed pieces is blamed, and its channel closes', asy
 })
 
 test('a channel that has stopped the pacing of its peer restores it when it closes', async (t) => {
-  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const near = await openEnd(t)
+  const far = await openEnd(t)
   const [, accepted] = await open(t, near, far, true)
   accepted.stopPacing?.()
   t.is(far.shaper.flow('near').unpacedChannels, 1)

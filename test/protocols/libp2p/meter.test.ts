@@ -41,7 +41,8 @@ for (const [over, more] of [
       opened.value.send(new Uint8Array(2 * BYTES))
     })
     await until(() => arrived === 2, TIMEOUT_MS)
-    const [sent, received] = [a.meter.take(nobody), b.meter.take(nobody)]
+    const sent = a.meter.take(nobody)
+    const received = b.meter.take(nobody)
     const counts = JSON.stringify({ sent, received })
     t.true(isAbout(sent.raft, BYTES) && isAbout(received.raft, BYTES), counts)
     t.true(isAbout(sent.replicas, 2 * BYTES) && isAbout(received.images, 2 * BYTES), counts)
@@ -53,7 +54,8 @@ for (const [over, more] of [
 
 test('a relayed stream counts once at its ends, and as relaying in and out at the relay', async (t) => {
   const open = async () => {
-    const [meter, circuits] = [new SocketMeter(), relayTransport()]
+    const meter = new SocketMeter()
+    const circuits = relayTransport()
     const node = await createLibp2p({
       ...stack,
       addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },

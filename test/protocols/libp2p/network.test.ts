@@ -62,7 +62,8 @@ test.serial('a stranger is refused before any protocol runs', async (t) => {
 })
 
 test.serial('a peer that is not admitted is not dialled either', async (t) => {
-  const [a, b] = [await openOne(), await openOne()]
+  const a = await openOne()
+  const b = await openOne()
   closeAfter(t, a, b)
   b.transport.allow(new Map([[a.transport.self, []]]))
   const heard: string[] = []
@@ -75,7 +76,8 @@ test.serial('a peer that is not admitted is not dialled either', async (t) => {
 })
 
 test.serial('frames that wait for a connection are bounded; the newest are kept', async (t) => {
-  const [a, b] = [await openOne(), await openOne()]
+  const a = await openOne()
+  const b = await openOne()
   closeAfter(t, a, b)
   const heard: number[] = []
   b.transport.serve(PROTOCOL, { frame: (_, each) => heard.push(Number(text(each))) })

@@ -24,7 +24,8 @@ test('packets that arrived twice were late, not lost', (t) => {
 })
 
 test('loss is known after enough packets, and forgotten once the link is good again', async (t) => {
-  let [sent, again] = [100, 1]
+  let sent = 100
+  let again = 1
   const read: string[][] = []
   const loss = new PacketLoss((addresses) => {
     read.push([...addresses])

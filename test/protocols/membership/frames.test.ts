@@ -7,10 +7,8 @@ import { pack, PACKED_BYTES } from '../../../protocols/membership/packed-news.ts
 import { isUnknown } from '../../../protocols/shape.ts'
 import { golden, sturdy } from '../golden.ts'
 
-const [a, b] = [
-  '12D3KooWGzxzKZYveHXtpG6AsrUJBcWxHBFS2HsEoGTxrMLvKXtf',
-  '12D3KooWA8EXV3KjBxEU5EnsPfneLx84vMWAtTBQBeyooN82KSuX',
-]
+const a = '12D3KooWGzxzKZYveHXtpG6AsrUJBcWxHBFS2HsEoGTxrMLvKXtf'
+const b = '12D3KooWA8EXV3KjBxEU5EnsPfneLx84vMWAtTBQBeyooN82KSuX'
 const news: Message['news'] = [
   { peer: a, state: 'suspect', incarnation: 3, by: b },
   { peer: b, state: 'alive', incarnation: 1_795_000_000 },

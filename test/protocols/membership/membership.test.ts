@@ -103,7 +103,8 @@ test('a removed member leaves no trace', (t) => {
 })
 
 test('what is known of the others stays when members come and go', (t) => {
-  const [changed, unchanged] = [settledPeer(), settledPeer()]
+  const changed = settledPeer()
+  const unchanged = settledPeer()
   for (const m of [changed, unchanged]) step(m, told('b', suspect('c', 3, 'a'), alive('b', 7)), dice)
   step(changed, { kind: 'members', peers: ['z', 'c', 'b', 'a', self] }, dice)
   for (const peer of ['a', 'b', 'c'])
@@ -252,7 +253,9 @@ test('many accusers: two confirmations shorten the wait, the same one twice does
     m.urgent.clear()
     for (let ms = 0; ; ms += 100) if (changes(step(m, tick(m.nowMs + 100), dice)).length > 0) return ms
   }
-  const [alone, twice, three] = [until(['b']), until(['b', 'b', 'b']), until(['b', 'c', 'd'])]
+  const alone = until(['b'])
+  const twice = until(['b', 'b', 'b'])
+  const three = until(['b', 'c', 'd'])
   t.is(alone, twice)
   t.true(three < 4_200 && alone > 20_000, `${three} and ${alone} ms`)
 })

@@ -44,10 +44,8 @@ const conflicts: [a: Claim, b: Claim, verdict: 'newer' | 'same' | 'older'][] = [
 for (const [[a, i], [b, j], verdict] of conflicts) {
   test(`${a} ${i} is ${verdict} to ${b} ${j}, and the other way round`, (t) => {
     const sign = { newer: 1, same: 0, older: -1 }[verdict]
-    const [first, second] = [
-      { state: a, incarnation: i },
-      { state: b, incarnation: j },
-    ]
+    const first = { state: a, incarnation: i }
+    const second = { state: b, incarnation: j }
     t.is(Math.sign(compareClaims(first, second)), sign)
     t.is(Math.sign(compareClaims(second, first)) + sign, 0)
   })
@@ -64,10 +62,8 @@ testProp(
     const last = (all: typeof claims): object =>
       all.reduce((held, each) => (compareClaims(each, held) > 0 ? each : held))
     const turned = [...claims.slice(turn % claims.length), ...claims.slice(0, turn % claims.length)]
-    const [a, b] = [last(claims), last(turned.toReversed())] as [
-      (typeof claims)[number],
-      (typeof claims)[number],
-    ]
+    const a = last(claims) as (typeof claims)[number]
+    const b = last(turned.toReversed()) as (typeof claims)[number]
     t.is(compareClaims(a, b), 0)
   },
 )
@@ -105,7 +101,11 @@ for (const [peers, minMs, maxMs, confirmationsMax] of bounds) {
 }
 
 test('only different accusers confirm, up to a bound', (t) => {
-  const [a, b, c, d, slot] = [0, 1, 2, 3, 4]
+  const a = 0
+  const b = 1
+  const c = 2
+  const d = 3
+  const slot = 4
   const all = newSuspicions(30)
   suspect(all, slot, a, 30, 1_000)
   t.false(confirm(all, slot, a))

@@ -34,7 +34,8 @@ function open(
   const network = new SimNetwork(world, { loss: 0, wanMs: { min: 20, max: 20 }, uplinkMbit: 20, ...options })
   const [a, b] = ['a', 'b'].map((id) => network.join(id, id)) as [SimPeer, SimPeer]
   for (const { transport } of [a, b]) transport.allow(everyone)
-  const [used, failures]: [number[], Ends['failures']] = [[], {}]
+  const used: number[] = []
+  const failures: Ends['failures'] = {}
   const receiver = new StreamReceiver({ transport: b.transport, clock: b.life.clock })
   const expected = receiver.expect(
     { m: M, peer: 'a', bytesPerSecond },

@@ -114,7 +114,8 @@ testProp(
   (t, { configuration }, what) => {
     const outcome = simple(configuration, what)
     if ('refused' in outcome) return t.pass()
-    const [before, after] = [configuration.voters, outcome.configuration.voters]
+    const before = configuration.voters
+    const after = outcome.configuration.voters
     const both = before.filter((member) => after.includes(member)).length
     // The worst case: all who are in one only are in its majority.
     const quorums = Math.floor(before.length / 2) + 1 + Math.floor(after.length / 2) + 1

@@ -83,9 +83,11 @@ test('dueInTicks: how long each may sleep', (t) => {
 })
 
 test('ticks that are slept through and told at once do what they would have done one by one', (t) => {
-  const [slept, one] = [led({}, [1, 2, 3], []), led({}, [1, 2, 3], [])]
+  const slept = led({}, [1, 2, 3], [])
+  const one = led({}, [1, 2, 3], [])
   for (let rounds = 0; rounds < 200; rounds++) {
-    const [member, twin] = [slept[0].member(1 + (rounds % 3)), one[0].member(1 + (rounds % 3))]
+    const member = slept[0].member(1 + (rounds % 3))
+    const twin = one[0].member(1 + (rounds % 3))
     const due = dueInTicks(member.raft)
     t.is(dueInTicks(twin.raft), due)
     member.feed({ kind: 'tick', count: due })

@@ -94,7 +94,8 @@ test('who refuses its vote says what is agreed, so that a candidate learns that 
   const start = (self: string, commit: number, log: Entry[]): Raft =>
     create({ ...terms, self }, { ...first, hardState: { term: 2, vote: '', commit }, entries: log })
   const longer: Entry = { index: 4, term: 2, kind: 'normal', data: new Uint8Array() }
-  const [candidate, removed] = [start('1#1', 2, entries), start('0#1', 3, [...entries, longer])]
+  const candidate = start('1#1', 2, entries)
+  const removed = start('0#1', 3, [...entries, longer])
   step(removed, { kind: 'tick' })
   step(candidate, { kind: 'applied', index: 2 })
   const asks = messagesOf(step(candidate, { kind: 'tick', count: 10 }))
@@ -293,7 +294,8 @@ test('who is halted by a snapshot refuses the reads that it would have made read
     }
     return []
   }
-  const [halted, whole] = [waiting(), waiting()]
+  const halted = waiting()
+  const whole = waiting()
   t.deepEqual([installed(halted), kinds(step(halted, { kind: 'halt' }))], [['restore'], ['refused']])
   installed(whole)
   t.deepEqual(kinds(step(whole, { kind: 'tick' })), ['read-ready'])

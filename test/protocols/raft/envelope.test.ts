@@ -120,7 +120,8 @@ test('a refusal is an answer too, and so is none at all', (t) => {
 
 test('sessions are named by the index of their entry, and count for themselves', (t) => {
   const log = new Log()
-  const [one, other] = [log.open(), log.open()]
+  const one = log.open()
+  const other = log.open()
   t.deepEqual([one, other], [1, 2])
   log.do(one, 0, 'heron')
   t.like(log.do(other, 0, 'stilt'), { outcome: ok(2) })
@@ -168,7 +169,8 @@ test('a session that never was, and one past its window, do nothing', (t) => {
 
 test('a session ends when it was not used for SESSION_MS of agreed time', (t) => {
   const log = new Log()
-  const [idle, used] = [log.open(), log.open()]
+  const idle = log.open()
+  const used = log.open()
   log.do(idle, 0, 'heron')
   for (let serial = 0; serial * CLOCK_STEP_MS_MAX <= SESSION_MS; serial++) {
     log.nowMs += CLOCK_STEP_MS_MAX
@@ -193,7 +195,8 @@ test('a clock that jumps moves agreed time by one step, and never back', (t) => 
 
 test('past SESSIONS_MAX the least recently used session ends', (t) => {
   const log = new Log()
-  const [first, second] = [log.open(), log.open()]
+  const first = log.open()
+  const second = log.open()
   while (log.envelope.sessions.size < SESSIONS_MAX) log.open()
   log.do(first, 0, 'heron')
   log.open()

@@ -88,7 +88,8 @@ testProp(
   [commands],
   (t, asked) => {
     const entries = [staggered, Uint8Array.of(0xc1), ...asked.map((command, at) => doing(at, command))]
-    const [before, after] = [played(older, entries, 0), played(newer, entries)]
+    const before = played(older, entries, 0)
+    const after = played(newer, entries)
     t.deepEqual(after.answers, before.answers)
     t.deepEqual(after.bytes, before.bytes)
     t.is(after.envelope.timing?.staggerTicks, undefined)

@@ -5,12 +5,15 @@ import { type Message, message } from '../../../protocols/raft/messages.ts'
 import { accepted, decode, encode, type Headers } from '../../../protocols/raft/short-heartbeats.ts'
 import { peerIdOf } from '../../../simulator/cluster.ts'
 
-const [A, B] = [peerIdOf(0), peerIdOf(1)]
-const [leader, follower] = [memberOf(A, ''), memberOf(B, '')]
+const A = peerIdOf(0)
+const B = peerIdOf(1)
+const leader = memberOf(A, '')
+const follower = memberOf(B, '')
 const SHORT = 20
 
 function pair(level = QUIET) {
-  const [atLeader, atFollower]: [Headers, Headers] = [new Map(), new Map()]
+  const atLeader: Headers = new Map()
+  const atFollower: Headers = new Map()
   let beat = 0
   /** A heartbeat, and its answer if it was understood. */
   const round = (term = 3) => {

@@ -207,7 +207,8 @@ test('LearnerCampaign: a learner that is told to lead does not', (t) => {
 test('forget-leader: who knows that the leader is gone votes at once', (t) => {
   const { cluster, leader } = led()
   leader.crash()
-  const [second, third] = [cluster.member(2), cluster.member(3)]
+  const second = cluster.member(2)
+  const third = cluster.member(3)
   second.hup()
   cluster.settle()
   t.is(second.raft.role, 'pre-candidate', 'the third has heard the leader lately')

@@ -38,7 +38,8 @@ testProp(
 )
 
 test('the slowest of several buckets limits, and a debt survives a change of the rate', (t) => {
-  const [fast, slow] = [bucket(1_000, 0), bucket(100, 0)]
+  const fast = bucket(1_000, 0)
+  const slow = bucket(100, 0)
   take([fast, slow], 10_000, 0)
   t.is(readyMs([fast]), 10)
   t.is(readyMs([fast, slow]), 100)

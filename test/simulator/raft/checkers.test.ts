@@ -179,13 +179,15 @@ const PLANTS: Record<string, { readonly fine: Plant; readonly wrong: Plant }> = 
   },
   I8: {
     fine: (hooks, _, members) => {
-      const [a, b] = [member('1#1', entry(2, 2)), member('2#1', entry(2, 2), entry(3, 3))]
+      const a = member('1#1', entry(2, 2))
+      const b = member('2#1', entry(2, 2), entry(3, 3))
       a.raft.log.commit = 2
       members.push(a, b)
       hooks.full?.()
     },
     wrong: (hooks, _, members) => {
-      const [a, b] = [member('1#1', entry(2, 2)), member('2#1', entry(2, 1), entry(3, 3))]
+      const a = member('1#1', entry(2, 2))
+      const b = member('2#1', entry(2, 1), entry(3, 3))
       a.raft.log.commit = 2
       members.push(a, b)
       hooks.full?.()

@@ -32,7 +32,9 @@ test('seeds with random faults hold, and every kind of fault strikes', (t) => {
 
 test('one seed always gives the same events, and another seed gives others', (t) => {
   const batch = { firstSeed: 4, seeds: 1, minutes: 0.3 }
-  const [first, again, other] = [runHere(CORES, batch, 4), runHere(CORES, batch, 4), runHere(CORES, batch, 5)]
+  const first = runHere(CORES, batch, 4)
+  const again = runHere(CORES, batch, 4)
+  const other = runHere(CORES, batch, 5)
   t.is(first.hash, again.hash)
   t.deepEqual({ ...first, cpuMs: 0 }, { ...again, cpuMs: 0 })
   t.not(first.hash, other.hash)
@@ -51,7 +53,8 @@ test('a group that cannot recover violates the liveness rule', (t) => {
 
 test('a failing setup is shrunk while it fails in the same way', (t) => {
   const setup = drawn(1, 5)
-  const [one, two] = [setup.faults[40], setup.faults[7]]
+  const one = setup.faults[40]
+  const two = setup.faults[7]
   const { setup: least } = shrink(setup, 'I0: both', ({ faults }) => {
     const both = faults.some((each) => each === one) && faults.some((each) => each === two)
     return { why: both ? 'I0: both' : faults.length < 9 ? 'I1: another' : '', atUs: (one?.atUs ?? 0) + 5 }

@@ -49,7 +49,8 @@ test('two simulations are compared by their medians, and what differs is said', 
       answer.join(' ').replaceAll('\u00a0', ' '),
     ]
   }
-  const [low, high] = [range(10, 20), range(40, 20)]
+  const low = range(10, 20)
+  const high = range(40, 20)
   t.deepEqual(verdict(measure(low), measure(high)), [
     '+150 %',
     'worse',

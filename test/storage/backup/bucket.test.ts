@@ -105,8 +105,11 @@ test('the region is taken from the answer', async (t) => {
 })
 
 test('a backup obeys the limit towards the outside, and a sweep notices that versions are kept', async (t) => {
-  const [{ login, seen }, host, shaper] = [await bucket(t), await newHost(t), new Shaper()]
-  const [place, upBytesPerS] = ['s3://acme/vms', 100_000]
+  const { login, seen } = await bucket(t)
+  const host = await newHost(t)
+  const shaper = new Shaper()
+  const place = 's3://acme/vms'
+  const upBytesPerS = 100_000
   shaper.shape([{ name: 'all', peers: new Set([OUTSIDE]), upBytesPerS, downBytesPerS: undefined }])
   const backups = openBackups(host.folder, 'peer', host, { shaper })
   t.teardown(() => backups.close())

@@ -44,7 +44,8 @@ const withLoops = hasLoops ? test.serial : test.serial.skip
 
 withLoops('a frozen file system counts as a place that hangs', (t) =>
   outlasts(t, (folder) => {
-    const [disk, mount] = [join(folder, 'disk'), join(folder, 'mount')]
+    const disk = join(folder, 'disk')
+    const mount = join(folder, 'mount')
     mkdirSync(mount)
     execFileSync('mkfs.ext4', ['-q', disk, '64M'], { stdio: 'ignore' })
     execFileSync('mount', ['-o', 'loop', disk, mount])

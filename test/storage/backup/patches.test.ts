@@ -14,7 +14,8 @@ import { long } from '../../tier.ts'
 import { copyOf, CRANE, made, saved, whole } from './repositories.ts'
 import { chunksOf, type Host, newHost, pointWith, TASK } from './support.ts'
 
-const [BLOCK, CHUNK] = [4_096, 65_536]
+const BLOCK = 4_096
+const CHUNK = 65_536
 
 const noise = (seed: string, outputLength = CHUNK): Buffer =>
   hash('shake128', seed, { outputEncoding: 'buffer', outputLength })

@@ -12,8 +12,10 @@ import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { newHost, pointOf, TASK, wordsOf } from './support.ts'
 
 test('the mount point of a disk that was pulled out stays empty, and another peer reads the disk with its key', async (t) => {
-  const [host, other] = [await newHost(t), await newHost(t)]
-  const [usb, pulled] = [join(host.folder, 'usb'), join(other.folder, 'usb')]
+  const host = await newHost(t)
+  const other = await newHost(t)
+  const usb = join(host.folder, 'usb')
+  const pulled = join(other.folder, 'usb')
   const [crane, heron] = [host, other].map((each) => openBackups(each.folder, 'peer', each))
   const open = (at: typeof crane, place: string, terms: Partial<Opening>): Promise<Opened> =>
     toPromise((done) => at?.open(place, { plain: false, writes: true, isNew: false, ...terms }, done))
@@ -56,7 +58,8 @@ test('a place that hangs says so, holds no other, and its job can be cancelled',
   const host = await newHost(t)
   const backups = openBackups(host.folder, 'peer', host, { silentMs: 300 })
   t.teardown(() => backups.close())
-  const [nas, usb] = [join(host.folder, 'nas'), join(host.folder, 'usb')]
+  const nas = join(host.folder, 'nas')
+  const usb = join(host.folder, 'usb')
   const order = { point: await pointOf(host, ['a']), storedMs: 1 }
   for (const place of [nas, usb])
     await toPromise((done) => backups.open(place, { plain: true, writes: true, isNew: false }, done))
@@ -64,7 +67,8 @@ test('a place that hangs says so, holds no other, and its job can be cancelled',
   renameSync(join(nas, MARKER), join(host.folder, 'marker'))
   execFileSync('mkfifo', [join(nas, MARKER)])
 
-  const [stop, silent] = [new AbortController(), Promise.withResolvers<void>()]
+  const stop = new AbortController()
+  const silent = Promise.withResolvers<void>()
   const progress = ({ phase }: { phase?: string }): void => void (phase === SILENT_PHASE && silent.resolve())
   const hanging = toPromise((done) => backups.save(nas, order, { signal: stop.signal, progress }, done))
   await silent.promise

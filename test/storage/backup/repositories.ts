@@ -16,17 +16,16 @@ import { verify } from '../../../storage/backup/verify.ts'
 import { type Host, MemoryObjects, newHost, TASK } from './support.ts'
 
 export const KEY = newKey()
-export const [CRANE, HERON] = [
-  { peer: 'crane', run: '1' },
-  { peer: 'heron', run: '1' },
-]
+export const CRANE = { peer: 'crane', run: '1' }
+export const HERON = { peer: 'heron', run: '1' }
 export type InMemory = Repository & { readonly objects: MemoryObjects }
 
 export async function made(
   t: ExecutionContext,
   isPlain = false,
 ): Promise<{ host: Host; repository: InMemory }> {
-  const [objects, key] = [new MemoryObjects(), isPlain ? undefined : KEY]
+  const objects = new MemoryObjects()
+  const key = isPlain ? undefined : KEY
   await createRepository(objects, key)
   return { host: await newHost(t), repository: { ...(await openRepository(objects, key)), objects } }
 }

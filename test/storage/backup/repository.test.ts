@@ -166,7 +166,8 @@ test('a sweep deletes nothing when a record is not returned, or is missing from 
   const { host, repository } = await made(t)
   const record = nameOf(await saved(repository, host, await pointOf(host, ['a', 'b'])))
   const { objects } = repository
-  const [get, list] = [objects.get.bind(objects), objects.list.bind(objects)]
+  const get = objects.get.bind(objects)
+  const list = objects.list.bind(objects)
   objects.get = (name, range) => (name === record ? Promise.resolve(undefined) : get(name, range))
   await t.throwsAsync(sweep(repository, CRANE, TASK), { message: /did not return it/ })
   objects.get = get

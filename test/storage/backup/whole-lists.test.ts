@@ -49,7 +49,8 @@ test('a folder without its records is not swept, and its lock needs no room', as
   await createRepository(objects, undefined)
   const repository = await openRepository(objects, undefined)
   await saved(repository, host, await pointOf(host, ['a']))
-  const [records, away] = [join(objects.place, 'points'), join(host.folder, 'away')]
+  const records = join(objects.place, 'points')
+  const away = join(host.folder, 'away')
   renameSync(records, away)
   await t.throwsAsync(sweep(repository, CRANE, TASK), { message: /points\/ is missing/ })
   renameSync(away, records)

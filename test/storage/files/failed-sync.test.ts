@@ -124,7 +124,8 @@ test('synced chunks survive failed syncs and collections', async (t) => {
 test('a failed sync is reported to every caller whose writes it lost', async (t) => {
   const platter = new Platter()
   const store = await opened(join(await folderOf(t), 'chunks'), platter)
-  const [one, other] = [store.hold(), store.hold()]
+  const one = store.hold()
+  const other = store.hold()
   t.true((await write(store, 1)).ok)
   platter.fails = () => true
   t.like(await asked<void>((done) => store.sync(done, one)), { ok: false, failure: { code: 'IO' } })
@@ -146,7 +147,8 @@ test('a collection keeps the originals of copies that a failed sync lost', async
     t.true((await asked<void>((done) => store.sync(done))).ok)
     const marked = new ChunkNames()
     for (const n of kept) marked.add(chunks[n]?.id ?? '')
-    let [looks, left] = [0, 1]
+    let looks = 0
+    let left = 1
     platter.fails = () => looks >= moment && left-- > 0
     let other: Promise<Outcome<void>> | undefined
     const collection = {

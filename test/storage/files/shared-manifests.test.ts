@@ -104,7 +104,8 @@ testProp(
       if (end === 'drop') draft.drop()
       else if (end === 'crash') store = await storeIn(folder)
       else {
-        const [made, expected] = [await finish(draft), buildManifest(chunks * CHUNK, CHUNK, hashes)]
+        const made = await finish(draft)
+        const expected = buildManifest(chunks * CHUNK, CHUNK, hashes)
         t.is(made.image, expected.image)
         t.is(formBytes(made.hashes.runs), formBytes(expected.hashes.runs))
         held.set(made.image, made)
@@ -182,10 +183,8 @@ test('damage to a shared part is reported for every manifest that has it', async
 
 test('a capture fails if its base was deleted and the unchanged chunks are gone', async (t) => {
   const folder = await folderOf(t)
-  const [manifests, chunks] = [
-    await storeIn(join(folder, 'm')),
-    must(await openChunkStore(join(folder, 'c'))),
-  ]
+  const manifests = await storeIn(join(folder, 'm'))
+  const chunks = must(await openChunkStore(join(folder, 'c')))
   t.teardown(() => chunks.close())
   const base = await putFirst(manifests, 4)
   const changed = async (each: (extent: { start: number; length: number }) => void): Promise<void> =>
@@ -212,7 +211,8 @@ test('reads the files of version 3 that it once wrote', async (t) => {
   )
   const expected = buildManifest(5 * CHUNK, CHUNK, hashes)
   const folder = await folderOf(t)
-  const [path, parts] = [join(folder, `${expected.image}.manifest`), join(folder, 'parts')]
+  const path = join(folder, `${expected.image}.manifest`)
+  const parts = join(folder, 'parts')
   if (process.env['GODWIT_WRITE_FRAMES'] === '1') {
     const store = await storeIn(folder)
     await change(store, await putFirst(store, 5, 3), 0, 'second')

@@ -16,7 +16,8 @@ async function membersIn(path: string): Promise<Member[]> {
 
 test('a sparse file is read with its map, and refused when the map is damaged', async (t) => {
   const folder = await folderOf(t)
-  const [disk, archive] = [join(folder, 'disk.raw'), join(folder, 'disk.tar')]
+  const disk = join(folder, 'disk.raw')
+  const archive = join(folder, 'disk.tar')
   await writeFile(disk, Buffer.alloc(4096, 7))
   await truncate(disk, 1024 ** 2)
   execFileSync('tar', ['--sparse', '--format=posix', '-C', folder, '-cf', archive, 'disk.raw'])

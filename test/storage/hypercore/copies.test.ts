@@ -189,7 +189,8 @@ test('the copy of a journal that was replaced is kept, and reported', async (t) 
   /** What the peer has after the restore of its data folder, which was saved in its second start. */
   const replaced = async (starts: number, last: number, boot: number): Promise<string | undefined> => {
     const { copied, copies, folder } = await both(t)
-    const [here, saved] = [join(folder, 'journal'), join(folder, 'saved')]
+    const here = join(folder, 'journal')
+    const saved = join(folder, 'saved')
     let n = 0
     const run = async (at: number, count: number, stepMs = 1): Promise<string | undefined> => {
       const journal = opened(t, here, at)

@@ -34,7 +34,8 @@ test('reads content in any order, and disconnects in order', async (t) => {
   const { opened, heard, over } = await served(t, MIB, [
     [2, Buffer.concat([data(1, 8, Buffer.from('wxyz')), hole(0, 0, 4, 0), data(0, 4, Buffer.from('efgh'))])],
   ])
-  const [one, other] = [Buffer.alloc(8, 0xee), Buffer.alloc(4)]
+  const one = Buffer.alloc(8, 0xee)
+  const other = Buffer.alloc(4)
   await Promise.all([opened.read(0, one), opened.read(8, other)])
   t.deepEqual([one.toString(), other.toString()], ['\0\0\0\0efgh', 'wxyz'])
   await opened.close()

@@ -62,7 +62,8 @@ export async function perform(order: Order): Promise<number> {
   list.prepend(item)
   for (const old of Array.from(list.querySelectorAll(':scope > .ended')).slice(LISTED_MAX)) old.remove()
   item.scrollIntoView({ block: 'nearest' })
-  const [printed, end] = [item.querySelector('pre'), item.querySelector('.end')] as [HTMLElement, HTMLElement]
+  const printed = item.querySelector('pre') as HTMLElement
+  const end = item.querySelector('.end') as HTMLElement
   const finish = (code: number, text: Markup): number => {
     item.className = 'ended'
     fill(end, put(text))

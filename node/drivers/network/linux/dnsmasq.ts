@@ -7,7 +7,8 @@ import { run, setupFailure } from './programs.ts'
 
 /** Starts or restarts dnsmasq, unless it is already running with this configuration. */
 export async function keepDnsmasq(file: string, config: string, inside?: Namespace): Promise<ProcessId> {
-  const [configFile, ready] = [`${file}.conf`, `${file}.ready`]
+  const configFile = `${file}.conf`
+  const ready = `${file}.ready`
   const found = await findDaemon(file)
   if (found !== undefined && textOf(configFile, 'utf8') === config) return found
   await stopDaemon(file)

@@ -100,7 +100,8 @@ export class Forwarding {
    * forwarding.
    */
   async restore(): Promise<boolean> {
-    const [before, devices] = [this.#before(), hostDevices()]
+    const before = this.#before()
+    const devices = hostDevices()
     if (before === undefined) return true
     if (devices.some((each) => VETH.test(each))) return false
     // Forwarding stays on if another program, such as a VPN, has created a device since, because that program may rely

@@ -264,7 +264,8 @@ export class LinuxTunnels {
 
   async #setPeers(found: Found, path: TunnelPath, plans: readonly TunnelPlan[]): Promise<void> {
     const loopbackOf = (peer: PeerId): string => `127.0.0.1:${this.#loopbacks.get(peer)?.address().port}`
-    const [before, after] = [found.peers[path], wireguardPeers(path, plans, this.#numbering, loopbackOf)]
+    const before = found.peers[path]
+    const after = wireguardPeers(path, plans, this.#numbering, loopbackOf)
     const ended = [...before].filter(
       ([key, each]) => path === 'direct' && after.get(key)?.session !== each.session,
     )

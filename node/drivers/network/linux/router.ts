@@ -125,7 +125,8 @@ export class LinuxRouter {
   }
 
   vethOf(vm: VmId): Veth | undefined {
-    const [tap, card] = [this.tapOf(vm), this.#plan?.cards.find((each) => each.vm === vm)]
+    const tap = this.tapOf(vm)
+    const card = this.#plan?.cards.find((each) => each.vm === vm)
     if (this.#plan === undefined || tap === undefined || card === undefined) return undefined
     const { subnet } = this.#plan
     const address = `${card.address}/${rangeOf(subnet).prefix}`
@@ -353,7 +354,8 @@ export class LinuxRouter {
   }
 
   async #setLaptops({ entry }: RouterPlan, namespace: Namespace): Promise<void> {
-    const [name, file] = [this.wiring.laptops, this.#file('laptops.pid')]
+    const name = this.wiring.laptops
+    const file = this.#file('laptops.pid')
     if (entry?.laptops === undefined) {
       if (this.#devices.has(name)) await this.#removeDevices([name], namespace)
       return stopDaemon(file)
@@ -406,7 +408,8 @@ export class LinuxRouter {
 
   #writeNames(): void {
     if (this.#plan === undefined) return
-    const [hosts, local] = [namesFile(this.#plan), localNamesFile(this.#plan)]
+    const hosts = namesFile(this.#plan)
+    const local = localNamesFile(this.#plan)
     if (hosts + local === this.#applied.get('names')) return
     replaceFile(this.#file('names'), hosts)
     replaceFile(this.#file('names.local'), local)

@@ -83,7 +83,8 @@ export class LinuxRouters {
     if (router === undefined) return undefined
     router.prepare(vm, isVeth)
     await this.#pass()
-    const [tap, fault] = [router.tapOf(vm), this.#faults.find((each) => each.network === network)]
+    const tap = router.tapOf(vm)
+    const fault = this.#faults.find((each) => each.network === network)
     if (tap === undefined && fault !== undefined) throw fault.error
     return router
   }

@@ -47,7 +47,8 @@ export class Vxlan {
         `link add vx address ${macOf(own)} mtu ${NETWORK_MTU} netns ${router.pid} type ${kind}`,
       ])
     const before = known ?? (await this.#setUp())
-    const [added, gone] = [[...hosts.difference(before)], [...before.difference(hosts)]]
+    const added = [...hosts.difference(before)]
+    const gone = [...before.difference(hosts)]
     await router.batch(
       'bridge',
       added.map((host) => `fdb replace ${macOf(host)} dev vx dst ${host} self permanent`),

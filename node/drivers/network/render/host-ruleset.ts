@@ -20,7 +20,8 @@ export function hostRuleset(
   published: readonly HostPort[],
 ): string {
   const { dialer, host, router } = wiring
-  const [from, to] = [`iifname "${wiring.veth}"`, `oifname "${wiring.veth}"`]
+  const from = `iifname "${wiring.veth}"`
+  const to = `oifname "${wiring.veth}"`
   return table(hostTableOf(wiring), [
     // This chain runs before DNAT, which would hide that a container's published port is a port of the host.
     hook('filter', 'prerouting', -150, [

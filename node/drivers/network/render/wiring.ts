@@ -40,7 +40,8 @@ export const tapOf = ({ veth }: Wiring, vm: VmId): string => `tap${digestOf(`${v
  * @param host The host's address on the link, from `freeLink`.
  */
 export function wiringOf(peer: PeerId, network: string, host: string): Wiring {
-  const [id, first] = [digestOf(`${peer} ${network}`), numberOf(host)]
+  const id = digestOf(`${peer} ${network}`)
+  const first = numberOf(host)
   return {
     veth: `gwn${id}`,
     laptops: `gwl${id}`,

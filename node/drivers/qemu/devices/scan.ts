@@ -15,7 +15,8 @@ export async function scanDevices(named: NamedDevices): Promise<FoundDevice[]> {
   const found: FoundDevice[] = []
   const usb = await readUsb()
   for (const device of usb) {
-    const [folder, port] = [`${USB}/devices/${device.port}`, `usb:${device.port}`]
+    const folder = `${USB}/devices/${device.port}`
+    const port = `usb:${device.port}`
     const isUnique = (text: string): boolean => choose(text, {}, { usb, pci: [] }).usb === device
     found.push({
       address: [`usb:${device.id}`, `usb:${device.id}:${device.serial}`].find(isUnique) ?? port,

@@ -4,7 +4,8 @@ import { open, readdir, readFile, readlink, realpath } from 'node:fs/promises'
 import { basename } from 'node:path'
 import type { Choice, PciFunction, UsbDevice } from './choice.ts'
 
-export const [USB, PCI] = ['/sys/bus/usb', '/sys/bus/pci']
+export const USB = '/sys/bus/usb'
+export const PCI = '/sys/bus/pci'
 
 /**
  * Reads a sysfs attribute, or returns an empty string, since a device may vanish at any moment. Control characters are
@@ -31,7 +32,8 @@ export async function readUsb(): Promise<UsbDevice[]> {
   for (const port of await namesIn(`${USB}/devices`)) {
     const read = (name: string): Promise<string> => textOf(`${USB}/devices/${port}/${name}`)
     if (!/^\d+-[\d.]+$/.test(port) || (await read('bDeviceClass')) === HUB) continue
-    const [id, serial] = [`${await read('idVendor')}:${await read('idProduct')}`, await read('serial')]
+    const id = `${await read('idVendor')}:${await read('idProduct')}`
+    const serial = await read('serial')
     const [node] = /bus\/usb\/\d+\/\d+/.exec(await read('uevent')) ?? []
     if (node !== undefined) found.push({ port, id, serial, node: `/dev/${node}` })
   }

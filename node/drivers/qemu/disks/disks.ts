@@ -95,7 +95,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   const folders = new DiskFolders(options)
   await folders.load()
   const captures = new CaptureTurns()
-  const [changingPool, background] = [turnsByKey<VmId>(), new Background(folders, settle)]
+  const changingPool = turnsByKey<VmId>()
+  const background = new Background(folders, settle)
   const of = (vm: VmId): Inventory => folders.holding('vms', vm) ?? folders.main
   const disksOf = (vm: VmId): Disk[] | undefined => of(vm).vms.get(vm)
   /** Returns the folder that holds the VM's disks, or in which they will be created. */
@@ -111,7 +112,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
   function settle(vm: VmId): Promise<void> {
     return changingPool(vm, async () => {
       await keepOneCopy(vm)
-      const [from, to] = [folders.holding('vms', vm), folders.wished(vm)]
+      const from = folders.holding('vms', vm)
+      const to = folders.wished(vm)
       if (from === undefined || from === to) return
       const undisturbed = (): Promise<void> =>
         from.upkeep.without(vm, () =>

@@ -58,7 +58,8 @@ export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[]
  */
 export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string): string[] {
   const { slot } = disk
-  const [id, rest] = [`id=virtio-disk${slot}`, `serial=disk${slot},${drive},${ON_ERROR}`]
+  const id = `id=virtio-disk${slot}`
+  const rest = `serial=disk${slot},${drive},${ON_ERROR}`
   const devices = {
     virtio: [`virtio-blk-pci,${id},bus=disk-port${slot},${rest}`],
     scsi: [`virtio-scsi-pci,id=scsi${slot},bus=disk-port${slot}`, `scsi-hd,${id},bus=scsi${slot}.0,${rest}`],

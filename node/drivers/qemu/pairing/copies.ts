@@ -75,7 +75,9 @@ type AddressFor = (peer: PeerId) => Promise<string>
 /** Loads this host's copies. Returns a function that completes the setup, because the network is opened later. */
 export async function openCopies(options: Options): Promise<(addressFor: AddressFor) => Copies> {
   const files = new CopyFiles(options)
-  const [inTurn, inTurnToMake, inTurnToLoad] = [turnsByKey<VmId>(), turnsByKey<VmId>(), turns()]
+  const inTurn = turnsByKey<VmId>()
+  const inTurnToMake = turnsByKey<VmId>()
+  const inTurnToLoad = turns()
   const withWriter: WithWriter = (name, work) => {
     const vm = name.slice(0, name.indexOf('.'))
     return inTurn(vm, () => files.withWriter(vm, name, work))
@@ -224,7 +226,8 @@ class CopyFiles {
     const held = this.needed(vm)
     await this.close(vm)
     await this.#disks.check(held.name)
-    const [disks, atMs] = [this.#exported(held), this.#momentOf(held)]
+    const disks = this.#exported(held)
+    const atMs = this.#momentOf(held)
     if (held.record.whole !== 'snapshots') await takeSnapshots(disks)
     const address = { host, session: randomBytes(12).toString('hex'), key: randomBytes(32).toString('hex') }
     await this.#change(vm, { whole: 'snapshots', atMs, session: address.session })
@@ -233,7 +236,8 @@ class CopyFiles {
   }
 
   async settle(vm: VmId, session: string): Promise<void> {
-    const [held, daemon] = [this.needed(vm), this.#daemonOf(vm)]
+    const held = this.needed(vm)
+    const daemon = this.#daemonOf(vm)
     const found = (await isServing(daemon)) ? held.record.session : undefined
     if (found !== session)
       throw new GodwitError({ code: 'STALE', what: 'the session', expected: session, found: found ?? 'none' })
@@ -254,7 +258,8 @@ class CopyFiles {
     name: string,
     work: (writer: Writer | undefined) => Promise<void>,
   ): Promise<void> {
-    const [held, daemon] = [this.held.get(vm), this.#daemonOf(vm)]
+    const held = this.held.get(vm)
+    const daemon = this.#daemonOf(vm)
     if (held?.name !== name) throw new GodwitError({ code: 'BUSY', vm, by: 'a new synchronous copy' })
     if (!(await isServing(daemon))) return work(undefined)
     await withDaemon(daemon, vm, async (qmp) => work(await writerOf(qmp, this.#exported(held))))
@@ -301,7 +306,8 @@ class CopyFiles {
 
   /** Returns the copy's disks that the guest can write, which excludes CD-ROMs and unused slots. */
   #exported({ name, record: { point } }: Held): Exported[] {
-    const [spec, folder] = [specOf(point), this.#disks.folder(name)]
+    const spec = specOf(point)
+    const folder = this.#disks.folder(name)
     return point.disks.flatMap((disk, slot) =>
       isGap(disk) || diskIn(spec, slot)?.media === 'cdrom' ? [] : [{ slot, path: diskPath(folder, slot) }],
     )

@@ -51,7 +51,8 @@ type Key = {
  * file is kept only for a server.
  */
 export async function addKey(qmp: Qmp, { key, ...terms }: Key, { folder, user }: KeyPlace): Promise<void> {
-  const [path, { endpoint, id }] = [keyFileIn(folder), terms]
+  const path = keyFileIn(folder)
+  const { endpoint, id } = terms
   await qmp.execute('object-del', { id }).catch(() => {})
   try {
     await writeKey(folder, key)

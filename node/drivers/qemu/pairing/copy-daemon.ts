@@ -62,7 +62,8 @@ export async function startDaemon(folder: MachineFolder, terms: CopyDaemonOption
   if (missing !== undefined) throw toolMissing(missing.tool)
   try {
     for (const path of [folder.path, dirname(folder.qmp)]) await mkdir(path, { recursive: true, mode: 0o700 })
-    const [home, token] = [await realpath(folder.path), randomUUID()]
+    const home = await realpath(folder.path)
+    const token = randomUUID()
     await writeKey(home, key)
     const disks = await Promise.all(
       terms.disks.map(async ({ slot, path }) => ({ slot, path: await realpath(path) })),

@@ -111,7 +111,8 @@ export class GuestLink {
 
   async #find(): Promise<void> {
     const qmp = await this.#guest.connected()
-    const [nodes, slots] = [await nodesOf(qmp, FIND_MS), await slotsOf(qmp, FIND_MS)]
+    const nodes = await nodesOf(qmp, FIND_MS)
+    const slots = await slotsOf(qmp, FIND_MS)
     const isAble = await stopsAtErrors(qmp, slots, FIND_MS)
     const names = linkNodesAmong(nodes)
     const known = { tracks: trackedAmong(nodes), ...(!isAble && { whyUnable: EARLIER }) }
@@ -138,7 +139,8 @@ export class GuestLink {
 
   /** Reads the guest's run state with `read`, but reports a guest that is paused only because of its link as running. */
   async seen(read: () => Promise<RunState | undefined>): Promise<RunState | undefined> {
-    const [hadStopped, wasUnsteady] = [this.#hasStopped, this.isUnsteady]
+    const hadStopped = this.#hasStopped
+    const wasUnsteady = this.isUnsteady
     const state = await read()
     if (state?.state !== 'paused') return state
     const isError = state.paused === 'disk-error' || state.paused === 'disk-full'
@@ -275,12 +277,11 @@ export class GuestLink {
 
   /** Watches QEMU's error events and the copy's server until the link is cut. Resolves when the server has answered. */
   #watch(qmp: Qmp, server: Pick<Export, 'host' | 'port'>): Promise<void> {
-    const [{ signal }, sinceMs] = [this.#session, performance.now()]
+    const { signal } = this.#session
+    const sinceMs = performance.now()
     const end = qmp.onEvent(({ atMs, data, name }: QmpEvent) => {
-      const [isCatchingUp, error] = [
-        this.#link.state === 'catching-up',
-        String(data['error'] ?? data['reason']),
-      ]
+      const isCatchingUp = this.#link.state === 'catching-up'
+      const error = String(data['error'] ?? data['reason'])
       // During a catch-up, the backup job's filter can fail a write without any report from the quorum.
       if (name === 'BLOCK_IO_ERROR' && isCatchingUp) this.#fail(qmp, whyFailed(error))
       // QEMU delays repeated reports by up to a second, so a report may belong to an earlier link.

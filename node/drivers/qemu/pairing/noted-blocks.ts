@@ -148,7 +148,7 @@ export async function sendNoted(
 }
 
 async function jobsEnded(qmp: Qmp, signal: AbortSignal, failure: (why: string) => Error): Promise<number> {
-  for (let [before, idlePolls] = [0, 0]; idlePolls * JOB_POLL_MS < STUCK_MS; idlePolls++) {
+  for (let before = 0, idlePolls = 0; idlePolls * JOB_POLL_MS < STUCK_MS; idlePolls++) {
     const jobs = await jobsOf(qmp)
     const error = jobs.find((job) => job.error !== undefined)?.error
     if (error !== undefined) throw failure(whyFailed(error))
@@ -161,7 +161,8 @@ async function jobsEnded(qmp: Qmp, signal: AbortSignal, failure: (why: string) =
 }
 
 function sending({ bitmaps, node, slot }: Disk & Export): Action[] {
-  const [pair, fill] = [`pair${slot}`, `fill${slot}`]
+  const pair = `pair${slot}`
+  const fill = `fill${slot}`
   const merge = { node: pair, target: ROUND, bitmaps: bitmaps.map(({ name }) => ({ node, name })) }
   const job = { 'job-id': fill, device: pair, target: fill, 'filter-node-name': `${pair}-filter` }
   const how = { sync: 'bitmap', bitmap: ROUND, 'bitmap-mode': 'never', 'x-perf': { 'max-workers': WORKERS } }

@@ -45,7 +45,8 @@ export async function createBootFiles(
 ): Promise<NonNullable<MachinePaths['linux']>> {
   const { name, spec } = machine
   const { arch = 'x86-64' } = spec
-  const [kernel, initrd] = [folder.file('kernel'), folder.file('initrd')]
+  const kernel = folder.file('kernel')
+  const initrd = folder.file('initrd')
   const read = readerOf(folder, machine)
   const settings = await read(IMAGE_SLOT, settingsIn)
   if (settings === undefined) throw qemuFailure(name, 'its first disk is not the image of a container')

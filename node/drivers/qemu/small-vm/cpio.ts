@@ -1,7 +1,8 @@
 /** Writes an archive that Linux unpacks as its first root file system (cpio, "newc"). The bytes depend only on the files. */
 import { dirname } from 'node:path'
 
-const [FOLDER, PROGRAM] = [0o040_755, 0o100_755]
+const FOLDER = 0o040_755
+const PROGRAM = 0o100_755
 
 /**
  * Builds a cpio archive of the files and their parent folders.

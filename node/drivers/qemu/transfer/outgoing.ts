@@ -148,7 +148,8 @@ class Transfer {
   }
 
   async run(guest: Guest): Promise<Pick<Departed, 'landing'>> {
-    const [qmp, { images, migrationStream }] = [this.#qmp, this.#sending]
+    const qmp = this.#qmp
+    const { images, migrationStream } = this.#sending
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
     await setCapabilities(qmp, ['auto-converge'], this.#busy.isThrottled)
@@ -303,7 +304,8 @@ class Transfer {
 
   /** Fails the transfer when `bytes` has not changed for STILL_MS. Returns the function that ends the watch. */
   #endWhenStill(what: string, bytes: () => number): () => void {
-    let [sentBytes, movedAt] = [bytes(), performance.now()]
+    let sentBytes = bytes()
+    let movedAt = performance.now()
     const look = setInterval(() => {
       if (bytes() !== sentBytes) [sentBytes, movedAt] = [bytes(), performance.now()]
       else if (performance.now() - movedAt >= STILL_MS) this.#timeOut(what, STILL_MS)

@@ -37,7 +37,8 @@ export function mesh(data: PageData, look: Look): Markup {
   const self = sites.find((site) => site.self)
   const lines = links
     .flatMap((link): Line[] => {
-      const [a, b] = [plan.places.get(link.a), plan.places.get(link.b)]
+      const a = plan.places.get(link.a)
+      const b = plan.places.get(link.b)
       return a === undefined || b === undefined ? [] : [{ link, kind: kindOf(link), a, b }]
     })
     .filter(

@@ -29,7 +29,8 @@ export function bar(share: number, warn = 2, bad = 2): Markup {
 export function plot(values: readonly (number | null)[]): Markup | '' {
   const y = (value: number): string => (19 - 0.18 * value).toFixed(0)
   const known = values.flatMap((value, at) => (value === null ? [] : [{ at, y: y(value) }]))
-  const [first, last] = [known[0], known.at(-1)]
+  const first = known[0]
+  const last = known.at(-1)
   if (first === undefined || last === undefined || known.length < 2) return ''
   const points = known.map((each) => `${each.at} ${each.y}`).join('L')
   // The sides of the area lie outside of the picture, where their stroke is not seen.

@@ -83,7 +83,8 @@ export class PairHost {
    */
   whyNoStart(grant: Grant): string | undefined {
     const { incarnation, self, site } = this.#ports
-    const [note, record] = [this.#notes.of(grant.vm), placedBy(site.state, grant, self)]
+    const note = this.#notes.of(grant.vm)
+    const record = placedBy(site.state, grant, self)
     if (this.#isInDoubt(grant.vm)) return IN_DOUBT
     if (isFree(note) && !isForgotten({ note, incarnation, agreed: record && pairOf(record) }))
       return undefined
@@ -253,7 +254,8 @@ export class PairHost {
   }
 
   #report({ name, vm }: Grant): void {
-    const [before, mark] = [this.#marks.get(vm), this.#pairedOf(vm).mark()]
+    const before = this.#marks.get(vm)
+    const mark = this.#pairedOf(vm).mark()
     if (mark === undefined) this.#marks.delete(vm)
     else this.#marks.set(vm, mark)
     if (JSON.stringify(before) === JSON.stringify(mark)) return

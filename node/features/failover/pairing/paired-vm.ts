@@ -68,7 +68,9 @@ export class PairedVm {
     const { incarnation, links, self, site } = this.#ports
     const { catchUp } = this
     const { epoch, vm } = grant
-    const [record, link, wish] = [placedBy(site.state, grant, self), links.of(vm), this.#ports.wishOf(grant)]
+    const record = placedBy(site.state, grant, self)
+    const link = links.of(vm)
+    const wish = this.#ports.wishOf(grant)
     if (record !== undefined && this.#choice.update(record, wish, catchUp.failure?.sinceMs))
       catchUp.forgetFailures()
     if (link?.state !== 'paired') catchUp.isSettled = false
@@ -144,7 +146,8 @@ export class PairedVm {
     if (note !== undefined && note.state !== 'behind') return mark('in-sync', sight.whyNotArmed ?? SOON)
     if (link === undefined) return mark('off', 'its guest does not run')
     if (standby === undefined) return mark('out-of-sync', this.#choice.why)
-    const [away, failure] = [this.#ports.whyAway(standby), this.catchUp.failure?.failure]
+    const away = this.#ports.whyAway(standby)
+    const failure = this.catchUp.failure?.failure
     const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && whyFailing(at, failure))
     if (fault !== undefined && link.state !== 'catching-up') return mark('out-of-sync', fault)
     return mark('catching-up', this.#whyBroken ?? 'its copy is catching up')

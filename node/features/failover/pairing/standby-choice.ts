@@ -34,7 +34,9 @@ export class StandbyChoice {
   /** Reconsiders the choice of standby. Returns whether the standby has changed, or has become available again. */
   update(record: SiteVm, wish: Wish | undefined, failingSinceMs: number | undefined): boolean {
     const { clock } = this.#ports
-    const [before, wasAway, nowMs] = [this.host, this.#awaySinceMs !== undefined, clock.nowMs()]
+    const before = this.host
+    const wasAway = this.#awaySinceMs !== undefined
+    const nowMs = clock.nowMs()
     this.host = wish && (before ?? standbyOf(record))
     if (this.#ports.isRemoved?.(this.host ?? '') === true) this.host = undefined
     const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined

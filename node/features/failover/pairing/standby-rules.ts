@@ -79,7 +79,8 @@ export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
  * later state, and that state is not armed.
  */
 function isOnlyForced({ note, record, site }: Sight): boolean {
-  const [bar, pair] = [note?.bar, record && pairOf(record)]
+  const bar = note?.bar
+  const pair = record && pairOf(record)
   if (bar === undefined || pair === undefined || compare(pair, bar) < 0) return false
   return pair.state !== 'armed' || pair.generation !== generationOf(site)
 }

@@ -108,7 +108,8 @@ export class Standby {
    * under that lease.
    */
   waive({ holds, vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
-    const [sight, note] = [this.#look(vm), this.#notes.of(vm)]
+    const sight = this.#look(vm)
+    const note = this.#notes.of(vm)
     const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
     if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
       return done(ok(false))
@@ -192,7 +193,8 @@ export class Standby {
    * committed.
    */
   takeByForce(vm: VmId, done: Done<void>): void {
-    const [record, copy] = [this.#ports.site.state.vms[vm], this.#ports.copies.of(vm)]
+    const record = this.#ports.site.state.vms[vm]
+    const copy = this.#ports.copies.of(vm)
     if (record === undefined || copy === undefined)
       return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: vm }))
     this.#runner.run(this.#take(record, copy, true), done)
@@ -203,7 +205,8 @@ export class Standby {
    * a log recovery may have lost it.
    */
   hasTaken({ disks, origin, vm }: Grant): boolean {
-    const [copy, bar] = [this.#ports.copies.of(vm), this.#notes.of(vm)?.bar]
+    const copy = this.#ports.copies.of(vm)
+    const bar = this.#notes.of(vm)?.bar
     if (copy === undefined) return false
     if (origin !== undefined) return origin.id === copy.id
     if (!hasImages(disks, imagesOf(copy.point.disks))) return false

@@ -73,10 +73,8 @@ export const SPARES: Loop<Context> = {
     const { peers, sites, spares } = agreement.mesh.state
     const spare = spares?.[id] as Spare
     const { host, peer } = spare
-    const [site, subject = ''] = [
-      sites[peers[peer ?? '']?.site ?? '']?.name,
-      fullName(agreement.mesh.state, host),
-    ]
+    const site = sites[peers[peer ?? '']?.site ?? '']?.name
+    const subject = fullName(agreement.mesh.state, host) ?? ''
     if (peer !== undefined && site !== undefined) {
       const { job } = yield* startJob(context, { kind: 'replace', subject }, (own) =>
         replace(context, own, { ...spare, peer, site }),

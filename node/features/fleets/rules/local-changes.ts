@@ -48,9 +48,11 @@ export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
   const noted = JSON.parse(member.noted) as LocalChange[]
   const inherited = inheritedMacs(member, spec)
   const nics = spec.nics.map(({ mac, ...nic }, at) => (mac === inherited[at] ? nic : { ...nic, mac }))
-  const [base, own] = [flat(baseOf(member)), flat({ ...spec, nics })]
+  const base = flat(baseOf(member))
+  const own = flat({ ...spec, nics })
   return [...new Set([...base.keys(), ...own.keys(), ...noted.map(({ key }) => key)])].flatMap((key) => {
-    const [site, files] = [own.get(key) ?? null, base.get(key) ?? null]
+    const site = own.get(key) ?? null
+    const files = base.get(key) ?? null
     const note = noted.find((each) => each.key === key && isSame(each.site, site))
     return note === undefined && isSame(site, files)
       ? []
@@ -152,7 +154,8 @@ export function specBefore(member: Known, own: VmSpec, before: NonNullable<Membe
 /** Returns `spec` with the values that `source` has for the keys of these changes. */
 export function withValuesOf(source: VmSpec, changes: readonly LocalChange[], spec: VmSpec): VmSpec {
   if (changes.length === 0) return spec
-  const [values, given] = [flat(spec), flat(source)]
+  const values = flat(spec)
+  const given = flat(source)
   for (const { key } of changes) values.set(key, given.get(key) ?? null)
   const { cloudInit, disks, removedDisks } = spec
   return specOf({ spec: JSON.stringify({ ...nested(values), cloudInit, disks, removedDisks }) })
@@ -174,7 +177,8 @@ export function mergedDisks(
   replace: readonly number[],
 ): SlottedDisk[] {
   const present = slotted(own).map((disk): SlottedDisk => {
-    const [was, wanted] = [diskIn(base, disk.slot), diskIn(next, disk.slot)]
+    const was = diskIn(base, disk.slot)
+    const wanted = diskIn(next, disk.slot)
     if (was === undefined || wanted === undefined || (wanted.media ?? 'disk') !== (disk.media ?? 'disk'))
       return disk
     if (disk.media === 'cdrom') return disk.image === was.image && disk.image !== wanted.image ? wanted : disk

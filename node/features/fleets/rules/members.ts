@@ -163,7 +163,8 @@ export function updated(
   volume?: VolumeFacts['volume'],
 ): Outcome<Entry & { change: VmChange }> {
   const { member, vm } = placed
-  const [own, next] = [specOf(vm), specFrom(target, member.index, baseOf(member), volume)]
+  const own = specOf(vm)
+  const next = specFrom(target, member.index, baseOf(member), volume)
   const outcome = merged(member, own, next, target.replace, target.locked)
   if (!outcome.ok) return outcome
   const { base, dropped, noted, spec } = outcome.value
@@ -224,7 +225,9 @@ export function returned(site: SiteState, placed: Placed, id: string): Outcome<E
   const { before, ...member } = placed.member
   if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
-  const [own, base, oldBase] = [specOf(vm), baseOf(member), baseOf({ has: before.had })]
+  const own = specOf(vm)
+  const base = baseOf(member)
+  const oldBase = baseOf({ has: before.had })
   const old = specBefore(member, own, before)
   const replace = member.has.replace.filter(
     (slot) => isSystem(member, own, slot) && isSystem(member, old, slot),
@@ -313,7 +316,8 @@ export const isRestored = ({ member, vm }: Placed): boolean =>
  */
 export function reset(placed: Placed): Outcome<Entry> {
   const { member, vm } = placed
-  const [own, base] = [specOf(vm), baseOf(member)]
+  const own = specOf(vm)
+  const base = baseOf(member)
   const keys = changesOf(placed).map(({ key }) => key)
   const outcome = merged(member, own, { ...base, cloudInit: own.cloudInit }, [], keys)
   if (!outcome.ok) return outcome

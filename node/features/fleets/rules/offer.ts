@@ -14,7 +14,8 @@ export function offered(
   wave: number | undefined,
   { floor, target }: Head,
 ): ListedRevision | undefined {
-  const [stable, candidate] = [stableOf(fleet), candidateOf(fleet)]
+  const stable = stableOf(fleet)
+  const candidate = candidateOf(fleet)
   const own = fleet.revisions.find(({ file }) => file.image === target?.file)
   const isOpen = wave !== undefined && wave <= fleet.wave && !fleet.isPaused
   const next = candidate && (isOpen || candidate === own) ? candidate : stable

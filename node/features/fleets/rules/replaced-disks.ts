@@ -80,7 +80,8 @@ function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevi
   const base = baseOf(member)
   const changed = changedKeys(was, own).atNextStart.map((key) => [key, own[key as keyof VmSpec]] as const)
   const disks = slotted(base).flatMap((disk) => {
-    const [earlier, present] = [diskIn(was, disk.slot), diskIn(own, disk.slot)]
+    const earlier = diskIn(was, disk.slot)
+    const present = diskIn(own, disk.slot)
     if (present === undefined) return earlier === undefined ? disk : []
     if (present.image === earlier?.image) return disk
     // The spec lacks the source of a disk with which the VM was created. It is copied from the rollback target, because

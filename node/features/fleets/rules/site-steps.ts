@@ -112,7 +112,9 @@ export function stepsOf(
   fleet: SiteFleet,
   facts: Facts,
 ): { upkeep: Map<string, Step | undefined>; update: Step | undefined; report: FleetReport } {
-  const [all, target, { head }] = [placedIn(site, fleet), targetOf(fleet.head), fleet]
+  const all = placedIn(site, fleet)
+  const target = targetOf(fleet.head)
+  const { head } = fleet
   const scene = { site, fleet, all, facts }
   const upkeep = new Map(all.map((each) => [each.vm.name, upkeepOf(scene, each)]))
   const count =
@@ -159,7 +161,8 @@ const isDown = (placed: Placed): boolean =>
   placed.member.phase === 'creating' || (isOnTrial(placed) && placed.member.phase !== 'baking')
 
 function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
-  const [{ facts }, { head }] = [scene, scene.fleet]
+  const { facts } = scene
+  const { head } = scene.fleet
   const { member, vm } = placed
   const { before, has, phase } = member
   if (phase === 'creating') return commit(created(placed))
@@ -275,7 +278,8 @@ function whyOutside({ facts, fleet, site }: Scene, target: Target, vm: SiteVm): 
 }
 
 function updating(scene: Scene, target: Target, placed: Placed): Progress {
-  const [{ facts }, { member, vm }] = [scene, placed]
+  const { facts } = scene
+  const { member, vm } = placed
   if (!facts.hasImages(vm.host)) return { state: 'fetching', step: { kind: 'fetch', host: vm.host } }
   const wait = waiting(scene, isToRun(placed) && member.phase !== 'stuck' ? target : undefined)
   if (wait !== undefined) return wait

@@ -45,7 +45,8 @@ export function planRevision(
   if (Object.keys(draft.images).length > FLEET_IMAGES_MAX)
     usage(`fleet ${draft.fleet} has more than ${FLEET_IMAGES_MAX} images`)
   const changed = rows.filter(({ name }) => {
-    const [before, after] = [stable && anyTermsOf(stable, name), must(anyTermsOf(draft, name))]
+    const before = stable && anyTermsOf(stable, name)
+    const after = must(anyTermsOf(draft, name))
     return !before?.ok || effectOf(before.value) !== effectOf(after) || base.ahead.includes(name)
   })
   const pruned = [...new Set([...Object.keys({ ...stable?.pruned, ...candidate?.pruned }), ...prune])].filter(

@@ -89,7 +89,8 @@ export class KeptCopies {
     const unique = holder === undefined ? '' : this.#facts.peerName(holder)
     const elsewhere = unique.slice(unique.indexOf('/') + 1)
     const withSite = unique !== elsewhere && { withSite: { elsewhere: unique } }
-    const [since, bytes] = [new Date(atMs).toISOString(), this.#bytes.get(name) ?? 0]
+    const since = new Date(atMs).toISOString()
+    const bytes = this.#bytes.get(name) ?? 0
     return { name, vm, since, bytes, images: imagesOf(content), elsewhere, ...withSite }
   }
 

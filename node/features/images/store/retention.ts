@@ -184,7 +184,8 @@ export class Retention {
     for (const image of images) if (this.#ports.manifests.has(image)) this.#toDiscard.add(image)
     const facts = this.#facts
     if (this.#toDiscard.size === 0 || facts.whyUnknown() !== undefined) return
-    const [references, surviving] = [facts.references(), facts.mustSurvive()]
+    const references = facts.references()
+    const surviving = facts.mustSurvive()
     for (const image of this.#toDiscard) {
       const owners = references.get(image)
       if (owners?.every(({ kind }) => kind === 'use') === true) continue

@@ -309,7 +309,8 @@ function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
 }
 
 export function forBackup(vm: VmView, known: Known): Remedy {
-  const [{ peers }, grant] = [known, forGrant(vm.backupFault?.why, known)]
+  const { peers } = known
+  const grant = forGrant(vm.backupFault?.why, known)
   if (grant !== undefined) return grant
   const { kind, to, via } = vm.backupFault ?? {}
   if (to === undefined || via === undefined)

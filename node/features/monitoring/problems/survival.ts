@@ -152,7 +152,8 @@ function roomLines(losses: readonly Loss[]): string[] {
   const size = (mib: number): string =>
     mib < 1024 ? `${Math.ceil(mib)} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`
   const named = (some: typeof hosts): string => listed(some.map(({ peer }) => peer)).replace(' and ', ' or ')
-  const [more, fitting] = [short.slice(LOSS_LINES_MAX), hosts.filter(({ fits }) => fits)]
+  const more = short.slice(LOSS_LINES_MAX)
+  const fitting = hosts.filter(({ fits }) => fits)
   return [
     ...short
       .slice(0, LOSS_LINES_MAX)

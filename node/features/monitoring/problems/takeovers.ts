@@ -33,7 +33,8 @@ export function takeoverText(vms: readonly [TakenVm, ...TakenVm[]], peers: reado
         .map(({ takeover }) => takeover.from),
     ),
   ]
-  const [back, away] = [listed(hosts(true)), listed(hosts(false))]
+  const back = listed(hosts(true))
+  const away = listed(hosts(false))
   const points = `godwit vm points ${vms[0].site}/${vms[0].name}`
   return [
     ...vms.slice(0, NAMED_MAX).map(lossOf),

@@ -25,7 +25,8 @@ const NESTED = ['svm', 'npt', 'nrip-save']
 export function whyNoCpu(spec: VmSpec, host: Platform | undefined, from?: Platform): Words | undefined {
   if (host === undefined) return undefined
   const { cpuModel: model, machine = 1 } = spec
-  const [wanted, has] = [addressBitsOf(spec) ?? 0, host.cpu.addressBits]
+  const wanted = addressBitsOf(spec) ?? 0
+  const has = host.cpu.addressBits
   if (wanted > has) return { say: 'few-address-bits', wanted, has }
   if (model === BASE_MODEL || CPU_LEVELS.has(model)) return undefined
   const lacking = lackingOf(host, model)

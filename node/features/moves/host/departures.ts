@@ -91,7 +91,9 @@ export class Departures {
    */
   #departureOf(vm: VmId): Departure | undefined {
     const { vms } = this.#deps
-    const [grant, promise, m] = [vms.grantOf(vm), vms.promiseOf(vm), vms.promisedTo(vm)]
+    const grant = vms.grantOf(vm)
+    const promise = vms.promiseOf(vm)
+    const m = vms.promisedTo(vm)
     if (grant === undefined || promise?.to === undefined || m === undefined) return undefined
     return { grant, promise, m, to: promise.to }
   }

@@ -14,7 +14,8 @@ type Move = { readonly m: string; readonly vm: VmId }
 export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): boolean {
   const { agreement, border, site } = deps
   const { state } = agreement.mesh
-  const [move, theirs = site] = [state.moves[vm], state.peers[from]?.site]
+  const move = state.moves[vm]
+  const theirs = state.peers[from]?.site ?? site
   if (!border.isClosed && hasRole(state, theirs, 'operator', site)) return true
   if (theirs === site) return !border.disowns(from)
   if (move?.m === m && move.state === 'taken') return move.source === from && mayAdopt(deps, move)
@@ -28,7 +29,8 @@ export function hearsSource(deps: Dependencies, from: PeerId, { m, vm }: Move): 
 export function mayAdopt(deps: Dependencies, move: MeshMove): boolean {
   const { border, vms } = deps
   if (!border.isClosed || isAwaited(deps, move, 0)) return true
-  const [epoch, grant] = [takenEpoch(move), vms.grantOf(move.vm)]
+  const epoch = takenEpoch(move)
+  const grant = vms.grantOf(move.vm)
   return vms.hasGivenUp(move.vm, epoch) || (grant !== undefined && compareEpochs(grant.epoch, epoch) >= 0)
 }
 

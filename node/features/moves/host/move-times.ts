@@ -153,11 +153,9 @@ type Figures = Pick<MoveForecast, 'wireBytes' | 'bytesPerSecond' | 'seconds' | '
 
 export function figuresOf(terms: MoveMeasurements): Figures {
   const { bytesPerSecond, memory = NO_MEMORY, wireBytes } = terms
-  const [bytes, time, downtime] = [
-    spreadOf(terms, 'wireBytes'),
-    spreadOf(terms, 'ms'),
-    spreadOf(terms, 'downtimeMs'),
-  ]
+  const bytes = spreadOf(terms, 'wireBytes')
+  const time = spreadOf(terms, 'ms')
+  const downtime = spreadOf(terms, 'downtimeMs')
   const isTimed = bytesPerSecond < Infinity || wireBytes + memory.wireBytes <= QUICK_BYTES
   const inSeconds = ({ low, high }: Range): Range | null =>
     isTimed ? { low: seconds(low), high: seconds(high) } : null

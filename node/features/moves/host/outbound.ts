@@ -193,7 +193,8 @@ export class Outbound {
     source.rttMs = transport.rttMs(this.#to.host)
     const { attempt } = source
     const effects = stepSource(source, event)
-    const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
+    const old = vms.moving.noteOf(source.vm, source.m)
+    const note = this.#note()
     if (old !== undefined && hasChanged(old, note)) vms.moving.note(note)
     this.job.report()
     for (const effect of effects) this.#perform(effect)

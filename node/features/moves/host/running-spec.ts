@@ -37,7 +37,8 @@ export const whyNeverLive = (spec: string, started = spec): string | undefined =
  */
 export function roomiest(spec: string, running: string | undefined): string {
   if (running === undefined) return spec
-  const [next, now] = [specOf({ spec }), specOf({ spec: running })]
+  const next = specOf({ spec })
+  const now = specOf({ spec: running })
   return writeSpec({
     ...next,
     cpus: Math.max(next.cpus, now.cpus),

@@ -92,9 +92,11 @@ export class SiteTies {
 
   #correction(): MeshCommand | undefined {
     const { agreement, site: own } = this.#deps
-    const [mesh, site] = [agreement.mesh.state, agreement.site.state]
+    const mesh = agreement.mesh.state
+    const site = agreement.site.state
     for (const id of [...Object.keys(mesh.tied ?? {}), ...Object.keys(site.vms)]) {
-      const [known, vm] = [mesh.tied?.[id], site.vms[id]]
+      const known = mesh.tied?.[id]
+      const vm = site.vms[id]
       const ties = vm === undefined || vm.deleting ? [] : tiesOf(vm).filter(isBySite)
       const name = vm?.name ?? known?.name ?? ''
       if (known === undefined ? ties.length === 0 : isDeepStrictEqual(known, { name, ties })) continue

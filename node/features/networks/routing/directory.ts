@@ -145,7 +145,8 @@ export class Directory {
         if (!answer.ok && answer.failure.code !== 'UNSUPPORTED') return void this.#owed.add(peer)
         if (!isReturn) this.#compared.set(peer, changes)
         if (!answer.ok) return
-        const [{ next = '', pages }, before] = [answer.value, this.#changes]
+        const { next = '', pages } = answer.value
+        const before = this.#changes
         for (const frame of pages) this.#receive(frame)
         if (next > after) this.compare(peer, true, next)
         // The neighbours are compared next, because they probably also lack the pages that gossip has not delivered to

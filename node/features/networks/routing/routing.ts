@@ -157,7 +157,8 @@ export class Routing {
   }
 
   #plan(used: readonly Known[], stopped: ReadonlySet<VmId>): void {
-    const [networks, silence] = [this.#networks(), this.#silence(used)]
+    const networks = this.#networks()
+    const silence = this.#silence(used)
     const planned = [this.#stamp(), ...silence, ...stopped].join()
     if (planned === this.#planned && !this.handOver.hasSteered) return
     this.#planned = planned
@@ -222,7 +223,8 @@ export class Routing {
   }
 
   #known(): ReadonlyMap<string, Known> {
-    const [{ pages }, stamp] = [this.#directory, this.#stamp()]
+    const { pages } = this.#directory
+    const stamp = this.#stamp()
     if (this.#cache?.stamp === stamp) return this.#cache.byId
     const counted = [...pages.values()].filter(
       ({ host }) => host === this.#identity.peer || !this.#deps.removal.isOut(),
@@ -239,7 +241,8 @@ export class Routing {
    * VMs of such a site still reach each other.
    */
   #ofMembers({ id }: MeshNetwork, pages: readonly HeldPage[]): readonly HeldPage[] {
-    const [{ state }, { site: own }] = [this.#deps.agreement.mesh, this.#identity]
+    const { state } = this.#deps.agreement.mesh
+    const { site: own } = this.#identity
     if (!hasLimitedSites(state.sites)) return pages
     const counts = (peer: PeerId): boolean => {
       const site = state.peers[peer]?.site ?? own

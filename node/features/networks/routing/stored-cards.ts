@@ -23,11 +23,9 @@ type Position = Of<typeof positionShape>
 const positionRecord = codec('position of networks', positionShape)
 // The codec needs no size limit, because the shape bounds the record.
 const networksRecord = codec('stored networks', networks, Infinity)
-const [POSITION, NETWORKS, PAGES] = [
-  key('cards', 'position'),
-  key('cards', 'networks'),
-  key('cards', 'page/'),
-]
+const POSITION = key('cards', 'position')
+const NETWORKS = key('cards', 'networks')
+const PAGES = key('cards', 'page/')
 
 export class StoredCards {
   readonly #store: Store
@@ -49,10 +47,8 @@ export class StoredCards {
     this.#written = new Map(store.recovered(key('cards')))
     const read = (at: string) => ok(this.#written.get(at) ?? new Uint8Array())
     if (this.#written.size === 0) return
-    const [position, all] = [
-      answerOf(positionRecord, read(POSITION)),
-      answerOf(networksRecord, read(NETWORKS)),
-    ]
+    const position = answerOf(positionRecord, read(POSITION))
+    const all = answerOf(networksRecord, read(NETWORKS))
     if (position.ok && all.ok) this.#atStart = { ...position.value, networks: Object.values(all.value) }
     this.#written.delete(POSITION)
   }

@@ -275,7 +275,8 @@ export class Tunnels {
   }
 
   #echoed(peer: PeerId, { path, sentMs, bytes }: Probe): void {
-    const [tunnel, nowMs] = [this.#tunnels.get(peer), this.#ports.clock.nowMs()]
+    const tunnel = this.#tunnels.get(peer)
+    const nowMs = this.#ports.clock.nowMs()
     const rttMs = nowMs - sentMs
     // The send time is echoed by the other host, so an implausible value is ignored.
     if (tunnel === undefined || !(rttMs >= 0 && rttMs < OPEN_MS)) return

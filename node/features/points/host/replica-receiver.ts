@@ -148,7 +148,8 @@ export class ReplicaReceiver {
       expected,
       found: printEpoch(point.epoch),
     })
-    const [home, placed] = [homeOf(mesh.state, vm).epoch, site.state.vms[vm]?.epoch]
+    const home = homeOf(mesh.state, vm).epoch
+    const placed = site.state.vms[vm]?.epoch
     if (compareHomes(point.epoch, home) > 0 || (placed && compareEpochs(point.epoch, placed) > 0))
       return stale('one that a log has')
     const replicas = this.#replicasOf(vm)

@@ -96,7 +96,8 @@ type Stream = {
   isLate: boolean
 }
 
-const [RETRY_MS_MIN, RETRY_MS_MAX] = [1_000, 10_000]
+const RETRY_MS_MIN = 1_000
+const RETRY_MS_MAX = 10_000
 /** The pause before the next offer after the holder has answered that the point is not stored yet. */
 const AGAIN_MS = 100
 /**

@@ -53,7 +53,8 @@ const AT_ONCE = { young: 2, first: 4, all: 8 }
 const YOUNG_MS = 3_000
 /** The minimum pause after a point. It gives a move, which asks for the disks once a second, a chance to get them. */
 const GAP_MS = 2_000
-const [RETRY_MS_MIN, RETRY_MS_MAX] = [5_000, 300_000]
+const RETRY_MS_MIN = 5_000
+const RETRY_MS_MAX = 300_000
 /** The value that stands for an unlimited lifetime in a record. */
 const KEEP_MS_MAX = 2 ** 50
 

@@ -78,7 +78,9 @@ export class HealthWatcher {
   /** Returns a VM's health for operators. Returns `undefined` if no guest runs, unless the guest is being restarted. */
   markOf(vm: VmId): HealthMark | undefined {
     const { vms } = this.#ports
-    const [grant, machine, watched] = [vms.grantOf(vm), vms.machineOf(vm), this.#watched.get(vm)]
+    const grant = vms.grantOf(vm)
+    const machine = vms.machineOf(vm)
+    const watched = this.#watched.get(vm)
     if (grant === undefined || grant.wanted === 'stopped') return undefined
     const isCurrent = watched?.watch.guest === (machine?.pid ?? 0) && watched.text === textOf(grant)
     if (watched?.watch.phase === 'ending' && (isCurrent || machine === undefined))
@@ -112,11 +114,13 @@ export class HealthWatcher {
    */
   #feed(vm: VmId, event: Event, of?: Watch): void {
     const { clock, vms } = this.#ports
-    const [grant, sight] = [vms.grantOf(vm), this.#sightOf(vm)]
+    const grant = vms.grantOf(vm)
+    const sight = this.#sightOf(vm)
     if (grant === undefined || sight === undefined) return
     const watch = this.#watchOf(grant, sight)
     if (of !== undefined && of !== watch) return
-    const [rule, before] = [this.#ruleOf(grant), JSON.stringify(markOf(watch))]
+    const rule = this.#ruleOf(grant)
+    const before = JSON.stringify(markOf(watch))
     for (const effect of step(watch, event, sight, rule, clock.nowMs()))
       this.#perform(effect, grant, rule, watch)
     const { guest, phase, restarts } = watch
@@ -142,7 +146,8 @@ export class HealthWatcher {
   }
 
   #watchOf(grant: Grant, { guest }: Sight): Watch {
-    const [known, text] = [this.#watched.get(grant.vm), textOf(grant)]
+    const known = this.#watched.get(grant.vm)
+    const text = textOf(grant)
     const isSameRule = known === undefined || known.text === text
     // A restart that has begun continues even if the rule has changed.
     if (known?.watch.guest === guest && (isSameRule || known.watch.phase === 'ending')) return known.watch

@@ -18,7 +18,8 @@ const folderOf = (world: World): string => world.path('backups.raw')
 const keyOf = (world: World): string => `--key-file ${world.path('backups.key')}`
 
 async function backUp(world: World, guest: Guest): Promise<Backup> {
-  const [folder, at] = [folderOf(world), world.dice.pick([guest.host, ...world.hosts])]
+  const folder = folderOf(world)
+  const at = world.dice.pick([guest.host, ...world.hosts])
   const isFirst = !existsSync(folder)
   const expected = await capturing(world, guest, () =>
     world.type(`vm backup ${guest.id} --to ${folder} ${isFirst ? '--new' : keyOf(world)}`, at),

@@ -111,10 +111,8 @@ export const CRASH_STEPS: Steps = {
       const { dice } = world
       const { host } = guest
       const lines = dice.pick(Object.values(COMMANDS))(world, guest)
-      const [kind, victim] = [
-        dice.pick(['peer', 'all', 'power'] as const),
-        dice.pick([host, host, world.partnerOf(host)]),
-      ]
+      const kind = dice.pick(['peer', 'all', 'power'] as const)
+      const victim = dice.pick([host, host, world.partnerOf(host)])
       for (const line of lines.slice(0, -1)) await world.type(line)
       await perhapsInMerge(world, guest)
       const interrupt = async (): Promise<void> => {

@@ -80,7 +80,8 @@ function checkSkipped(guest: Guest, bad: number, skipped: readonly Skipped[], fo
   const right = (guest.disks[0] as Stamps).slice()
   const chunk = bad - (bad % CHUNK)
   for (const { length, offset } of skipped) {
-    const [from, to] = [offset / SECTOR_BYTES, (offset + length) / SECTOR_BYTES]
+    const from = offset / SECTOR_BYTES
+    const to = (offset + length) / SECTOR_BYTES
     if (from < chunk || to > chunk + CHUNK)
       throw new Error(`sector ${bad} is bad, but the export has skipped ${from} to ${to}`)
     right.fill(0, from, to)
@@ -115,7 +116,8 @@ export const DAMAGE_STEPS: Steps = {
       // The base of an encrypted store is not where the store has its chunks, so nothing mends it.
       const host = world.dice.pick(world.harbour.filter(({ plan }) => plan.store !== 'encrypted'))
       const { base, guest, sector } = await newVictim(world, host, world.dice.pick(['default', 'bulk']))
-      const [holder, sinceMs] = [world.partnerOf(host), Date.now()]
+      const holder = world.partnerOf(host)
+      const sinceMs = Date.now()
       await world.type(`vm protect ${guest.id} --replica ${holder.name} --rpo 15s --keep 1m`)
       await guest.until('to have a replica', ({ safeAt }) => Date.parse(safeAt ?? '') > sinceMs)
       await flipByte(base, sector * SECTOR_BYTES)

@@ -51,7 +51,8 @@ export const IMAGE_STEPS: Steps = {
   'image-rename-and-pin': {
     uses: ['image.rename', 'image.pin'],
     async run(world, guest) {
-      const [old, name] = [await someImage(world), world.newName('image')]
+      const old = await someImage(world)
+      const name = world.newName('image')
       await world.type(`image rename ${old} ${name}`)
       world.images.set(name, world.images.get(old) as Stamps)
       world.images.delete(old)
@@ -109,7 +110,8 @@ export const IMAGE_STEPS: Steps = {
   import: {
     uses: ['vm.export', 'image.import', 'vm.create'],
     async run(world, guest) {
-      const [folder, name] = [newExportFolder(world), world.newName('vm')]
+      const folder = newExportFolder(world)
+      const name = world.newName('vm')
       await makeRoom(world, guest)
       await perhapsInMerge(world, guest)
       const format = world.dice.pick(['raw', 'qcow2'])
@@ -125,7 +127,8 @@ export const IMAGE_STEPS: Steps = {
   'volume-of-a-vm': {
     uses: ['volume.create', 'volume.delete'],
     async run(world) {
-      const [volume, mib] = [world.newName('volume'), 2 * world.tier.mergeMiB]
+      const volume = world.newName('volume')
+      const mib = 2 * world.tier.mergeMiB
       await world.type(`volume create ${volume} --size ${mib}MiB`)
       let content: Uint32Array = new Uint32Array(mib * MIB)
       for (const host of world.dice.shuffle(world.harbour)) {

@@ -177,7 +177,8 @@ export const POINT_STEPS: Steps = {
   'isolated-clone': {
     takes: 'either',
     async run(world, guest) {
-      const [[snapshot, expected], name] = [await someSnapshot(world, guest), world.newName('vm')]
+      const [snapshot, expected] = await someSnapshot(world, guest)
+      const name = world.newName('vm')
       await perhapsInMerge(world, guest)
       await world.type(`vm restore ${guest.id} --point ${snapshot} --as ${name} --no-memory --yes`)
       const twin = await adopt(world, name, expected)

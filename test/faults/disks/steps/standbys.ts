@@ -102,7 +102,8 @@ export const STANDBY_STEPS: Steps = {
     uses: ['vm.failover'],
     takes: 'either',
     async run(world, guest) {
-      const [lost, next] = [guest.host, world.partnerOf(guest.host)]
+      const lost = guest.host
+      const next = world.partnerOf(guest.host)
       const sinceMs = await replicate(world, guest, someHolder(world, guest))
       await perhapsInMerge(world, guest)
       await lost.cutPower()

@@ -78,7 +78,8 @@ test('a follower gets what happened at a site that was cut off, late and once, a
   }
   note('bb-1', 'before')
   mesh.run(5_000)
-  const [steady, away] = [follow(), follow()]
+  const steady = follow()
+  const away = follow()
   mesh.run(5_000)
   note('bb-1', 'seen')
   mesh.until('it is heard', () => away.heard.some(({ event }) => event.text === 'seen'))

@@ -9,8 +9,10 @@ import { key } from '../../../../storage/keyspace.ts'
 import { type Grant, grant, knownPeer } from '../../../../storage/records.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [anna, bob] = ['anna11111111111111', 'bob111111111111111'] as const
-const [harbour, hill] = ['harbour1', 'hill1111'] as const
+const anna = 'anna11111111111111'
+const bob = 'bob111111111111111'
+const harbour = 'harbour1'
+const hill = 'hill1111'
 const vm = `${harbour}-${ulid(7)}`
 const disks = [{ image: 'c'.repeat(64), bytes: 4096 }]
 const GENERATION = nextGeneration(0, () => 0.5)

@@ -67,7 +67,8 @@ for (const [first, other] of [
         mesh.context(a).agreement.site.generation === mesh.context(b).agreement.site.generation
       mesh.until('both lead', () => sides.every(([a, b]) => together(a, b)), 90_000)
       const generation = (name: string): number => mesh.context(name).agreement.site.generation
-      const [mine, theirs] = [generation(first), generation(other)]
+      const mine = generation(first)
+      const theirs = generation(other)
       t.not(mine, theirs)
       const site = mesh.host(first).identity?.site ?? ''
       const registered = (name: string): number | undefined =>

@@ -17,7 +17,8 @@ const MEMBERS = PEERS.map((peer) => memberOf(peer, 'first'))
 /** A peer that keeps a copy of a lost site's group, and votes in it. */
 function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
   const { world } = network
-  const [peer, member = ''] = [PEERS[index], MEMBERS[index]]
+  const peer = PEERS[index]
+  const member = MEMBERS[index] ?? ''
   const { life, transport } = network.join(peer, `site${index}`)
   const ops = foundingOps(GROUP, member, MEMBERS)
   const records = new Map(ops.flatMap((op) => (op.kind === 'put' ? [[op.key, op.value] as const] : [])))

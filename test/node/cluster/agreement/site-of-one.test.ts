@@ -9,7 +9,8 @@ test('the only peer of a site leads it again, after its group was recovered on a
   )
   mesh.running('web', 'bb-1')
   mesh.run(120_000)
-  const [keeper, lost] = [mesh.host('aa-1'), mesh.host('bb-1')]
+  const keeper = mesh.host('aa-1')
+  const lost = mesh.host('bb-1')
   lost.kill()
   keeper.kill()
   keeper.recover('site/bb', () => keeper.start())

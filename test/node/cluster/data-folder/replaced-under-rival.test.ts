@@ -3,7 +3,8 @@ import test from 'ava'
 import { Mesh } from '../../mesh.ts'
 
 const GROUP = 'site/aa'
-const [first, other] = ['aa-1', 'aa-3'] as const
+const first = 'aa-1'
+const other = 'aa-3'
 
 test('a peer that was replaced under a rival generation acts again under the registered one', (t) => {
   const mesh = new Mesh(

@@ -74,7 +74,8 @@ test('three hosts: a host that was restored does not believe a log that was reco
   )
   const id = mesh.running('web', mesh.host('aa-1').terms.name)
   mesh.run(20_000)
-  const [first, third] = [mesh.host('aa-1'), mesh.host('aa-3')]
+  const first = mesh.host('aa-1')
+  const third = mesh.host('aa-3')
   third.cutPower()
   const backup = first.backup()
   mesh.run(5_000)
@@ -103,7 +104,8 @@ test('a VM whose move a restored host has forgotten does not return to the older
   const id = mesh.running('web', 'aa-2')
   mesh.run(20_000)
   // The first host has the only vote of its site, so it can take the VM and recover the group without the second.
-  const [first, second] = [mesh.host('aa-1'), mesh.host('aa-2')]
+  const first = mesh.host('aa-1')
+  const second = mesh.host('aa-2')
   const backup = first.backup()
   mesh.run(5_000)
   mesh.ask('aa-2', 'vm.move', { name: 'web', to: 'aa-1', mode: 'cold' })
@@ -131,7 +133,8 @@ test('a backup from before the second host joined', (t) => {
     images: new Map([['base.raw', image]]),
   })
   const run = (ms: number): void => world.run(world.nowMs + ms)
-  const [first, second] = [cluster.host('aa-1'), cluster.host('aa-2')]
+  const first = cluster.host('aa-1')
+  const second = cluster.host('aa-2')
   const ask = (host: SimHost, method: string, params: object): unknown[] => {
     const answers: unknown[] = []
     cluster.ask(host, method, params, (outcome) => answers.push(outcome))
@@ -182,7 +185,8 @@ test('a backup from before the second host of its site joined', (t) => {
     images: new Map([['base.raw', image]]),
   })
   const run = (ms: number): void => world.run(world.nowMs + ms)
-  const [first, second] = [cluster.host('bb-1'), cluster.host('bb-2')]
+  const first = cluster.host('bb-1')
+  const second = cluster.host('bb-2')
   const ask = (host: SimHost, method: string, params: object): unknown[] => {
     const answers: unknown[] = []
     cluster.ask(host, method, params, (outcome) => answers.push(outcome))

@@ -8,7 +8,9 @@ import { knownPeer } from '../../../../storage/records.ts'
 import type { Op } from '../../../../storage/store.ts'
 
 const peerId = (n: number): string => `Simpeeraaaaaaaa${'abcdefghij'[n]}`
-const [SELF, NEAR, FAR] = [peerId(0), peerId(1), peerId(2)] as const
+const SELF = peerId(0)
+const NEAR = peerId(1)
+const FAR = peerId(2)
 type Peers = Record<string, { id: string; name: string; site: string; addresses: string[] }>
 
 function around(onDisk: readonly string[] = []) {

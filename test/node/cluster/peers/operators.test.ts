@@ -10,7 +10,9 @@ import type { Outcome } from '../../../../protocols/outcome.ts'
 import { Mesh } from '../../mesh.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
-const [issuer, laptop, tablet] = ['anna11111111111111', 'dora11111111111111', 'emma11111111111111'] as const
+const issuer = 'anna11111111111111'
+const laptop = 'dora11111111111111'
+const tablet = 'emma11111111111111'
 const secretHash = 'f'.repeat(64)
 
 const found: MeshCommand = {

@@ -4,7 +4,8 @@ import { removalNotices, removalOf } from '../../../../node/cluster/peers/remova
 import { removed } from '../../../../protocols/removal/messages.ts'
 import { golden, sturdy } from '../../../protocols/golden.ts'
 
-const [anna, bob] = ['anna11111111111111', 'bob11111111111111'] as const
+const anna = 'anna11111111111111'
+const bob = 'bob11111111111111'
 const peerOf = (id: string, name: string) => ({ [id]: { id, name, site: 'hill1111', addresses: [] } })
 const gone = { [bob]: { id: bob, name: 'bob', site: 'hill1111', atMs: 5, orphans: 0, by: anna } }
 const own = { generation: 1, index: 10 }

@@ -162,7 +162,8 @@ test('a snapshot, its index and what it replaces are one batch', (t) => {
   const groups = founded(1, 1)
   const leader = leaderOf(groups)
   const isSnapshot = (op: Op): boolean => op.kind === 'put' && op.key.startsWith('raft/snapshot/')
-  let [asked, answered] = [0, 0]
+  let asked = 0
+  let answered = 0
   const snapshots = (): (readonly Op[])[] => leader.store.batches.filter((batch) => batch.some(isSnapshot))
   const before = snapshots().length
   while (snapshots().length === before && asked < 20_000) {

@@ -64,7 +64,8 @@ export async function openHost(folder: string, tree: string) {
       (await readRecord(machineFolder(join(folder, 'containers'), vm)))?.groups ?? [],
     /** With a volume at each of `mounts`. */
     async machine(spec: object, mounts: readonly object[] = [], state?: DiskState): Promise<QemuMachine> {
-      const [vm, writable] = [freshVms()(1), [{}, ...mounts].map((each) => ({ sizeMiB: 256, ...each }))]
+      const vm = freshVms()(1)
+      const writable = [{}, ...mounts].map((each) => ({ sizeMiB: 256, ...each }))
       const sources = state ?? [
         { image, bytes: 1 },
         ...writable.map(({ sizeMiB }) => ({ image: blank, bytes: sizeMiB * MIB })),

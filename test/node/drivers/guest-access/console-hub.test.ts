@@ -168,7 +168,8 @@ test('a guest without a console socket can only be watched, and its end is told'
 test('what is typed while the console is being opened reaches the guest, in order', (t) => {
   const waiting: (() => void)[] = []
   const { hub, guest } = opened('', false, (open) => waiting.push(open))
-  const [anna, bert] = [person(hub, 'anna'), person(hub, 'bert')]
+  const anna = person(hub, 'anna')
+  const bert = person(hub, 'bert')
   hub.typed(anna.watcher, Buffer.from('ro'))
   hub.typed(bert.watcher, Buffer.from('x'))
   hub.typed(anna.watcher, Buffer.from('ot'))

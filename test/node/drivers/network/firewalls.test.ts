@@ -7,11 +7,9 @@ const chain = (name: string, ...rules: string[]): string =>
 const hook = (at: string, policy = 'drop'): string =>
   `type filter hook ${at} priority filter; policy ${policy};`
 const table = (name: string, ...chains: string[]): string => `table ${name} {\n${chains.join('\n')}}\n`
-const [FORWARD, INPUT, OURS] = [
-  chain('FORWARD', hook('forward')),
-  chain('INPUT', hook('input')),
-  'iifname "gwn*" accept',
-]
+const FORWARD = chain('FORWARD', hook('forward'))
+const INPUT = chain('INPUT', hook('input'))
+const OURS = 'iifname "gwn*" accept'
 
 const rows: [title: string, rules: string, next: RegExp[]][] = [
   ['none', table('ip filter', chain('FORWARD', hook('forward', 'accept'), 'ct state invalid drop')), []],

@@ -60,7 +60,7 @@ export class Talk {
   }
 }
 
-export class Place {
+export class Namespace {
   readonly machine: Machine
   readonly #prefix: string
 
@@ -85,7 +85,7 @@ export class Place {
   }
 }
 
-export class Host extends Place {
+export class Host extends Namespace {
   readonly id: string
   #process: Talk | undefined
 
@@ -118,7 +118,7 @@ export class Host extends Place {
   }
 }
 
-export class Guest extends Place {
+export class Guest extends Namespace {
   readonly #vm: string
   readonly #namespace: string
   #cable: Talk | undefined

@@ -54,7 +54,8 @@ test('the card is the physical one on the network of the neighbours', (t) => {
 })
 
 test('each card is armed, and one is enough', async (t) => {
-  const [lan, ran] = [lanOf(t), [] as string[]]
+  const lan = lanOf(t)
+  const ran = [] as string[]
   await arm(CARD, lan, (argv) =>
     ran.push(argv.join(' ')) === 1 ? Promise.reject(new Error('no')) : Promise.resolve(''),
   )

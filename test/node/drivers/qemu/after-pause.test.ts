@@ -6,7 +6,8 @@ import { lastWords } from '../../../../node/drivers/qemu/transfer/last-words.ts'
 import { Pauses } from '../../../../node/drivers/qemu/transfer/pauses.ts'
 
 test('only a pause of the move counts, by the times of its events', (t) => {
-  const [ended, handlers] = [[] as number[], [] as ((event: QmpEvent) => void)[]]
+  const ended = [] as number[]
+  const handlers = [] as ((event: QmpEvent) => void)[]
   let isKeptPaused = true
   const qmp = { onEvent: (handler: (event: QmpEvent) => void) => (handlers.push(handler), () => {}) }
   const pauses = new Pauses(

@@ -85,7 +85,8 @@ test('the ports of layout 2 are where they were once a VM has more disks and car
       each.startsWith('pcie-root-port'),
     )
   }
-  const [few, many] = [portsOf(1, 0), portsOf(16, 8)]
+  const few = portsOf(1, 0)
+  const many = portsOf(16, 8)
   t.is(few.length, 4)
   t.is(many.length, 24)
   t.deepEqual(
@@ -166,7 +167,8 @@ test('a virtio card of layout 5 on a bridge has a queue for each CPU of the boot
 
 test('a guest keeps the queues of its boot through a live move, or is refused', (t) => {
   const config = machineConfig({ spec: { machine: 5, cpus: 2, nics: [BRIDGED] } })
-  const [withRoot, without] = [queuesOn(config, true, false), queuesOn(config, false, false)]
+  const withRoot = queuesOn(config, true, false)
+  const without = queuesOn(config, false, false)
   t.deepEqual([withRoot.hasQueues, without.hasQueues], [true, false])
   t.deepEqual(queuesOn({ ...config, cards: without.cards }, true, true), without)
   t.deepEqual(queuesOn({ ...config, cards: withRoot.cards }, true, true), withRoot)

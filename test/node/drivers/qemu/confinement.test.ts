@@ -28,7 +28,8 @@ async function open(t: ExecutionContext, folder: string, notes: string[] = []): 
 /** The guest finds nothing to boot, and idles. */
 async function start(t: ExecutionContext, hypervisor: QemuHypervisor, folder: string) {
   const vm = ids(++vms)
-  const [base, path] = [join(folder, `${vms}.raw`), join(folder, `${vms}.qcow2`)]
+  const base = join(folder, `${vms}.raw`)
+  const path = join(folder, `${vms}.qcow2`)
   writeFileSync(base, Buffer.alloc(512), { mode: 0o600 })
   execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-b', `${vms}.raw`, '-F', 'raw', path])
   t.teardown(() => toPromise<void>((done) => hypervisor.kill(vm, done)))
@@ -50,7 +51,8 @@ asRoot('each guest has a user of its own, opens its own files only, and dies wit
   const hypervisor = await open(t, data)
   const events: MachineEvent[] = []
   hypervisor.onEvent((event) => events.push(event))
-  const [one, other] = [await start(t, hypervisor, data), await start(t, hypervisor, data)]
+  const one = await start(t, hypervisor, data)
+  const other = await start(t, hypervisor, data)
   t.like(one.status, { CapEff: NONE, CapPrm: NONE, CapBnd: NONE, NoNewPrivs: '1', Seccomp: '2' })
   t.is(new Set(['0', one.status['Uid'], other.status['Uid']]).size, 3)
   t.notRegex(readFileSync(`/proc/${one.pid}/environ`, 'utf8'), /GODWIT_TOKEN/)

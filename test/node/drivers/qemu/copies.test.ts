@@ -34,7 +34,8 @@ import { valueOf } from './outcome.ts'
 
 const MIB = 1024 ** 2
 const VM = vmNumber(1)
-const [FIRST, SECOND] = ['01ARZ3NDEKTSV4RRFFQ6900001', '01ARZ3NDEKTSV4RRFFQ6900002']
+const FIRST = '01ARZ3NDEKTSV4RRFFQ6900001'
+const SECOND = '01ARZ3NDEKTSV4RRFFQ6900002'
 /** The byte that fills the image. */
 const ORIGINAL = 1
 
@@ -169,7 +170,8 @@ longSerial('only the key and the names of the open session let writes in', async
   const { peer, write, daemonNow } = await hostOf(t)
   const { create, open, close, settle } = await peer()
   await create()
-  const [earlier, address] = [await open(), await open()]
+  const earlier = await open()
+  const address = await open()
   await t.throwsAsync(write({ ...address, key: earlier.key }, 0, 2))
   await t.throwsAsync(write({ ...address, session: earlier.session }, 0, 2))
   await t.throwsAsync(once(connect(address.port, '127.0.0.2'), 'connect'), { code: 'ECONNREFUSED' })

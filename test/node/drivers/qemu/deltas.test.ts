@@ -157,7 +157,8 @@ test.serial('points go on while a merge hashes, and a later chain begins at that
   const { host } = series
   await series.write(scattered(1))
   await series.point()
-  const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  const reached = Promise.withResolvers<void>()
+  const released = Promise.withResolvers<void>()
   const refer = host.chunks.inPlace.refer.bind(host.chunks.inPlace)
   host.chunks.inPlace.refer = async (...args) => {
     reached.resolve()

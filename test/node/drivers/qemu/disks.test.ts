@@ -118,7 +118,8 @@ test('another folder at the path of the disks is used only once it is accepted',
   const data = await folderOf(t)
   const stores = await storesIn(t, data)
   const { image } = await imagesIn(data, stores)
-  const [folder, vm] = [join(data, 'disks'), vmNumber(1)]
+  const folder = join(data, 'disks')
+  const vm = vmNumber(1)
   const open = (): Promise<QemuDisks> => openDisks({ folder, ...stores })
   const refusal = { message: /delete .*disks\.id/ }
   await prepareOn(await open(), vm, image)
@@ -301,7 +302,8 @@ test('a capture ends when its store hangs or the reserve of the file system is r
   const stores = await storesIn(t, folder)
   const { image } = await imagesIn(folder, stores)
   const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
-  const [vm, bytes] = [vmNumber(1), 520 * KIB]
+  const vm = vmNumber(1)
+  const bytes = 520 * KIB
   const [{ path } = { path: '' }] = await toPromise<DiskFile[]>((done) =>
     disks.prepare(vm, [{ image, bytes }], done),
   )

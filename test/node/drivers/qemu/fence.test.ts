@@ -41,7 +41,8 @@ async function peerOn(t: ExecutionContext, folder: string, vm: string) {
 }
 
 async function started(t: ExecutionContext) {
-  const [folder, vm] = [await folderOf(t), vmOf(++guestCount)]
+  const folder = await folderOf(t)
+  const vm = vmOf(++guestCount)
   const path = join(folder, 'disk.raw')
   await buildGuestImage(path, { bytes: 4 * 1024 ** 2, randomBytes: 0, seed: 1 })
   const peer = await peerOn(t, folder, vm)

@@ -22,7 +22,9 @@ async function readOn(
   folder: MachineFolder,
   cursor: string,
 ): Promise<{ text: string; cursor: string; isCut: boolean }> {
-  let [text, isCut, after] = ['', false, cursor]
+  let text = ''
+  let isCut = false
+  let after = cursor
   for (;;) {
     const part = await readLog(folder, after)
     text += part.text

@@ -215,7 +215,8 @@ export class HeldHost {
 
   /** The disk as the running QEMU reads it, through the files that it has open. */
   async readByGuest(vm: string): Promise<Buffer> {
-    const [{ orders }, target] = [this.#guests.get(vm) as Guest, join(this.#scratch, 'read.raw')]
+    const { orders } = this.#guests.get(vm) as Guest
+    const target = join(this.#scratch, 'read.raw')
     const job = { 'job-id': 'read', device: await this.topOf(vm), sync: 'full', target, format: 'raw' }
     await orders.execute('drive-backup', job)
     while (((await orders.execute('query-block-jobs')) as unknown[]).length > 0) await sleep(5)

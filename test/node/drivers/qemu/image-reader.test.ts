@@ -23,8 +23,10 @@ async function storesIn(t: ExecutionContext): Promise<Stores> {
 }
 
 test('a disk as raw, compressed qcow2 or NBD export gives the same image, and holes are not read', async (t) => {
-  const [folder, scratch] = [await folderOf(t), await folderOf(t)]
-  const [raw, qcow2] = [join(folder, 'disk.raw'), join(folder, 'disk,1.qcow2')]
+  const folder = await folderOf(t)
+  const scratch = await folderOf(t)
+  const raw = join(folder, 'disk.raw')
+  const qcow2 = join(folder, 'disk,1.qcow2')
   await buildGuestImage(raw, { bytes: 64 * MIB, randomBytes: 2 * MIB, seed: 3 })
   img('convert', '-f', 'raw', '-O', 'qcow2', '-c', raw, qcow2)
   const socketPath = serve(t, folder, ['--format=qcow2', '--read-only', qcow2])
@@ -106,7 +108,8 @@ asRoot('a block device gives the same image as its file, and is refused while it
   await buildGuestImage(path, { bytes: 16 * MIB, randomBytes: 2 * MIB, seed: 4 })
   const device = execFileSync('losetup', ['--find', '--show', path], { encoding: 'utf8' }).trim()
   t.teardown(() => void execFileSync('losetup', ['--detach', device]))
-  const [reader, stores] = [qemuImageReader(folder), await storesIn(t)]
+  const reader = qemuImageReader(folder)
+  const stores = await storesIn(t)
 
   const ofFile = valueOf(await importImage({ path, format: 'raw' }, reader, stores))
   const ofDevice = valueOf(await importImage({ path: device, format: 'auto' }, reader, stores))
@@ -172,7 +175,8 @@ for (const [what, make, format, why] of refused) {
 }
 
 test('a qcow2 file with an unknown feature is refused by qemu-nbd, and no files are left', async (t) => {
-  const [folder, scratch] = [await folderOf(t), await folderOf(t)]
+  const folder = await folderOf(t)
+  const scratch = await folderOf(t)
   const path = join(folder, 'image')
   img('create', '-q', '-f', 'qcow2', path, '1M')
   const file = await open(path, 'r+')

@@ -11,7 +11,8 @@ const KEEPER = join(import.meta.dirname, '../../../../node/drivers/common/keeper
 
 test('a long log is truncated, and its newest lines can still be read', async (t) => {
   const folder = await folderOf(t)
-  const [long, short] = [join(folder, 'serial.log'), join(folder, 'keeper.log')]
+  const long = join(folder, 'serial.log')
+  const short = join(folder, 'keeper.log')
   await writeFile(long, `${'x'.repeat(9 * MIB)}\nthe newest line\n`)
   await writeFile(short, 'short\n')
   const trimmer = spawn('sh', [KEEPER, '--trim', folder], { stdio: 'ignore' })

@@ -51,7 +51,8 @@ export async function linkedGuest(
   { busy, disksAt, machine = 3 }: LinkedGuestOptions = {},
 ) {
   t.timeout(300_000)
-  const [folder, vm] = [await folderOf(t), vmOf(++guestCount)]
+  const folder = await folderOf(t)
+  const vm = vmOf(++guestCount)
   const diskFolder = disksAt ?? join(folder, 'disks')
   const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
   t.teardown(() => chunks.close())
@@ -154,7 +155,8 @@ async function serve(
   copyOf: (slot: number) => string,
   fullAt?: number,
 ): Promise<Server> {
-  const [session, key] = [randomBytes(8).toString('hex'), randomBytes(32).toString('hex')]
+  const session = randomBytes(8).toString('hex')
+  const key = randomBytes(32).toString('hex')
   const address = { host: '127.0.0.1', port: await freePort(), session, key }
   const dir = join(folder, session)
   await mkdir(dir)

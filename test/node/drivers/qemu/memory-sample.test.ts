@@ -9,11 +9,14 @@ import { addressOf, sampleMemory } from '../../../../node/drivers/qemu/transfer/
 import { until } from '../../../e2e/support.ts'
 import { long } from '../../../tier.ts'
 
-const [MIB, GIB, PAGE] = [1024 ** 2, 1024 ** 3, 4_096]
+const MIB = 1024 ** 2
+const GIB = 1024 ** 3
+const PAGE = 4_096
 
 long('a sample has the very bytes of its pages', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-sample-'))
-  const [file, socket] = [join(folder, 'memory'), join(folder, 'qmp')]
+  const file = join(folder, 'memory')
+  const socket = join(folder, 'qmp')
   const memory = Buffer.alloc(16 * MIB)
   for (let at = 0; at < memory.length; at += 4) memory.writeUInt32LE(Math.imul(at, 2_654_435_761) >>> 0, at)
   writeFileSync(file, memory)

@@ -16,7 +16,8 @@ import { vmNumber } from './machines.ts'
 
 const DATA_MIB = 4
 const FIRST = noise(DATA_MIB * MIB, 1)
-const [VM, OTHER] = [vmNumber(1), vmNumber(2)]
+const VM = vmNumber(1)
+const OTHER = vmNumber(2)
 
 const rewrite = (seed: number): Write[] => [{ at: 0, bytes: DATA_MIB * MIB, seed }]
 
@@ -33,7 +34,8 @@ async function merged(host: HeldHost, vm: string): Promise<void> {
 async function setUp(t: ExecutionContext) {
   t.timeout(120_000)
   const folder = await folderOf(t)
-  const [dataDir, paths] = [join(folder, 'host'), { bulk: join(folder, 'bulk'), fast: join(folder, 'fast') }]
+  const dataDir = join(folder, 'host')
+  const paths = { bulk: join(folder, 'bulk'), fast: join(folder, 'fast') }
   for (const path of Object.values(paths)) mkdirSync(path)
   const pools = await openPools({ dataDir, paths, times: { lookMs: 20, hangMs: 30_000, startMs: 30_000 } })
   const options = { scratch: join(folder, 'scratch'), diskPools: pools, mergeSizes: mergeSizesOf(2, 1) }
@@ -84,7 +86,8 @@ for (const [how, flags] of [
     `a pool that is copied ${how} its hard links keeps its data, and takes no more room`,
     async (t) => {
       const { host, mount, paths, unmount } = await setUp(t)
-      const [image, otherContent] = [await host.import(FIRST), noise(DATA_MIB * MIB, 7)]
+      const image = await host.import(FIRST)
+      const otherContent = noise(DATA_MIB * MIB, 7)
       const otherImage = await host.import(otherContent)
       for (const vm of [VM, OTHER]) host.wishes.set(vm, 'bulk')
       await host.prepare(OTHER, otherImage)

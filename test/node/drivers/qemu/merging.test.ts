@@ -17,7 +17,8 @@ import { vmNumber } from './machines.ts'
 
 const DATA_MIB = 34
 const FIRST = Buffer.concat([noise(DATA_MIB * MIB, 1), Buffer.alloc(2 * MIB)])
-const [VM, OTHER] = [vmNumber(1), vmNumber(2)]
+const VM = vmNumber(1)
+const OTHER = vmNumber(2)
 
 const rewrite = (seed: number): Write[] => [{ at: 0, bytes: DATA_MIB * MIB, seed }]
 /** A page in each of 64 chunks. */
@@ -70,7 +71,8 @@ test.serial('a disk takes its data once: new, rewritten, with a point, and after
 
 test.serial('a point costs the blocks that changed, and outlasts a merge and its VM', async (t) => {
   const { host, image } = await running(t)
-  const [points, writes] = [new Map<string, Buffer>(), [] as Write[]]
+  const points = new Map<string, Buffer>()
+  const writes = [] as Write[]
   for (const seed of [1, 2, 3]) {
     const before = host.chunks.bytes()
     await host.write(VM, scattered(seed))
@@ -193,7 +195,8 @@ test.serial('an encrypted store keeps its own frames, and its disks are merged',
 
 test.serial('a disk whose base has no file yet is not frozen, and keeps its writes', async (t) => {
   const { host, image } = await running(t, { keys: frameKeys([{ id: 7, key: noise(32, 3) }], true) })
-  const [[base], content] = [host.disks.basesOf(VM), applied(FIRST, rewrite(2))]
+  const [base] = host.disks.basesOf(VM)
+  const content = applied(FIRST, rewrite(2))
   await host.write(VM, rewrite(2))
   await host.kill(VM)
   rmSync(base?.path ?? '')
@@ -206,7 +209,8 @@ test.serial(
   'the top of a disk is found before a new overlay is attached, and if the old one stays writable',
   async (t) => {
     const { folder, host } = await running(t)
-    const [qmp, disks] = [host.qmpOf(VM), join(host.folder, 'disks/vms', VM)]
+    const qmp = host.qmpOf(VM)
+    const disks = join(host.folder, 'disks/vms', VM)
     const next = join(folder, 'next.qcow2')
     execFileSync('qemu-img', [
       'create',

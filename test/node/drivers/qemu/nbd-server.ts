@@ -6,7 +6,8 @@ import type { ExecutionContext } from 'ava'
 
 /** Ends with the test. @returns Path of the socket that it listens on, in `folder`. */
 export function serve(t: ExecutionContext, folder: string, args: readonly string[]): string {
-  const [socketPath, pidFile] = [join(folder, 'served'), join(folder, 'served.pid')]
+  const socketPath = join(folder, 'served')
+  const pidFile = join(folder, 'served.pid')
   const always = ['--fork', `--pid-file=${pidFile}`, '--persistent', `--socket=${socketPath}`]
   execFileSync('qemu-nbd', [...always, ...args], { stdio: 'ignore' })
   const pid = Number(readFileSync(pidFile, 'utf8'))

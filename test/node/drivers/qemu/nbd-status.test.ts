@@ -24,7 +24,8 @@ const REQUEST_MAGIC = 0x2560_9513
 type Asked = { greeting: string; start: number; length: number; isOneRun: boolean }
 
 function makeDisk(folder: string): string {
-  const [base, overlay] = [join(folder, 'base.raw'), join(folder, 'overlay.qcow2')]
+  const base = join(folder, 'base.raw')
+  const overlay = join(folder, 'overlay.qcow2')
   const img = (line: string): Buffer => execFileSync('qemu-img', line.split(' '))
   img(`create -q -f raw ${base} 4G`)
   execFileSync('qemu-io', ['-f', 'raw', '-c', `write -q -P 1 ${SCATTERED.start} 16M`, base])

@@ -28,7 +28,8 @@ async function runsOf(
 
 test('an overlay is read with its content, allocation and dirty bitmap', async (t) => {
   const folder = await folderOf(t)
-  const [base, overlay] = [join(folder, 'base.raw'), join(folder, 'overlay.qcow2')]
+  const base = join(folder, 'base.raw')
+  const overlay = join(folder, 'overlay.qcow2')
   img('create', '-q', '-f', 'raw', base, '64M')
   io('raw', base, 'write -q -P 1 0 1M', 'write -q -P 2 32M 1M')
   img('create', '-q', '-f', 'qcow2', '-b', base, '-F', 'raw', overlay, '3G')

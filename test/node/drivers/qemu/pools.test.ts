@@ -12,13 +12,15 @@ import { vmNumber } from './machines.ts'
 
 const CONTENT = noise(2 * MIB, 1)
 const WRITES = [{ at: 4_096, bytes: 8_192, seed: 2 }]
-const [VM, OTHER] = [vmNumber(1), vmNumber(2)]
+const VM = vmNumber(1)
+const OTHER = vmNumber(2)
 const MISSING = { message: /pool bulk is missing/ }
 
 async function setUp(t: ExecutionContext) {
   t.timeout(120_000)
   const folder = await folderOf(t)
-  const [dataDir, path] = [join(folder, 'host'), join(folder, 'bulk')]
+  const dataDir = join(folder, 'host')
+  const path = join(folder, 'bulk')
   mkdirSync(path)
   let close = async (): Promise<void> => {}
   t.teardown(() => close())

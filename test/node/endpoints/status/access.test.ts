@@ -87,14 +87,16 @@ function folderOf(t: ExecutionContext): string {
 
 test('a renewed certificate is used at once, and a wrong one leaves the last good one in use', async (t) => {
   const folder = folderOf(t)
-  const [certFile, keyFile] = [join(folder, 'cert.pem'), join(folder, 'key.pem')]
+  const certFile = join(folder, 'cert.pem')
+  const keyFile = join(folder, 'key.pem')
   const put = ({ cert, key }: { cert: string; key: string }): void => {
     writeFileSync(join(folder, 'new'), key)
     renameSync(join(folder, 'new'), keyFile)
     writeFileSync(join(folder, 'new'), cert)
     renameSync(join(folder, 'new'), certFile)
   }
-  const [first, second] = [await newPair(), await newPair()]
+  const first = await newPair()
+  const second = await newPair()
   put(first)
   const peer = fakePeer()
   const tls = { certFile, keyFile, lookMs: 20 }
@@ -142,7 +144,8 @@ test('a wrong file is named with its mistake', async (t) => {
     [cert, key.replaceAll('PRIVATE', 'ENCRYPTED PRIVATE'), /key .*passphrase/],
     [cert, (await newPair()).key, /does not belong to the key/],
   ]
-  const [certFile, keyFile] = [join(folder, 'cert'), join(folder, 'key')]
+  const certFile = join(folder, 'cert')
+  const keyFile = join(folder, 'key')
   for (const [at, [first, second, message]] of rows.entries()) {
     writeFileSync(certFile, first)
     writeFileSync(keyFile, second)

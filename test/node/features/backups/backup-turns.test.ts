@@ -52,7 +52,8 @@ test('a failure stands through a restart of the writer, until its next turn has 
       answered(ok(writer.request(vm, rule)))
     return host.marksOf('a').backupFault?.why
   }
-  const [earlier, restarted] = [peer(), peer()]
+  const earlier = peer()
+  const restarted = peer()
   t.is(reported(earlier), undefined)
   earlier.end(earlier.begin('a /mnt/usb'), failed({ code: 'USAGE', why: 'no room' }))
   t.is(reported(earlier), 'no room')

@@ -64,10 +64,8 @@ test('hours cross midnight, or follow the prices', (t) => {
 })
 
 test("a moved VM's load is joined, and outlives the sleep of its earlier host", (t) => {
-  const [stretch, size] = [
-    { endMs: 100_000, stepMs: 10_000, points: 6 },
-    { cpus: 2, memoryMiB: 100 },
-  ]
+  const stretch = { endMs: 100_000, stepMs: 10_000, points: 6 }
+  const size = { cpus: 2, memoryMiB: 100 }
   const first = finish(carriedOver(undefined, stretch, () => true))
   addHost(first, 'old', 3, 6, { memory: [null, 1, 1] })
   addVm(first, 'web', size, 3, { cpu: [null, 25, 50], steal: [null, 25, 50], memory: [null, 1, 1] })

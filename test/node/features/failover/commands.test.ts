@@ -48,7 +48,8 @@ test('an isolated copy gets no standby, and a VM from a backup keeps its own wit
 
 long('vm protect returns once the VM is armed, and nothing ends its copy by the way', (t) =>
   simulated(async (stage) => {
-    const [near, far] = [typist(stage, 'harbour-2'), typist(stage, 'hill-1')]
+    const near = typist(stage, 'harbour-2')
+    const far = typist(stage, 'hill-1')
     t.regex(await near('vm create web --image guest --failover automatic'), /^exit 2.*with --rpo 0/s)
     await near('vm create web --image guest --host harbour-1')
     t.regex(await near('vm set web --failover automatic'), /^exit 2.*vm protect web --rpo 0 --failover/s)
@@ -82,7 +83,8 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
 
 long('vm protect says why a VM is not armed, and fails when no host can hold the copy', (t) =>
   simulated(async (stage) => {
-    const [near, far] = [typist(stage, 'harbour-1'), typist(stage, 'hill-1')]
+    const near = typist(stage, 'harbour-1')
+    const far = typist(stage, 'hill-1')
     for (const name of ['web', 'db']) await near(`vm create ${name} --image guest`)
     await near('vm move web --to hill')
     t.regex(

@@ -24,7 +24,8 @@ function untilLost(mesh: PointMesh, at: string): void {
 }
 
 test('a fork has the cards and the instance of its VM', (t) => {
-  const [old, next] = ['aaaaaaaa-' + '0'.repeat(26), 'bbbbbbbb-' + '1'.repeat(26)]
+  const old = 'aaaaaaaa-' + '0'.repeat(26)
+  const next = 'bbbbbbbb-' + '1'.repeat(26)
   const nics = [{ kind: 'bridge', bridge: 'br0', address: '192.0.2.7/24' }]
   const spec = specOf({ spec: JSON.stringify({ ...specNamed('web'), nics, dependsOn: ['db', 'dns'] }) })
   const fork = forkedSpec(old, spec, 'web-2', ['dns'])
@@ -107,7 +108,8 @@ for (const seed of seedsUpTo(6, []))
     const id = mesh.running('web', 'aa-1')
     protect(mesh, 'bb')
     const counts: { atMs: number; count: number }[] = []
-    let [state, safeMs] = [seed, 0]
+    let state = seed
+    let safeMs = 0
     const roll = (sides: number): number => (state = (state * 48_271) % 2_147_483_647) % sides
     const restart = (name: string): void => {
       mesh.host(name).kill()

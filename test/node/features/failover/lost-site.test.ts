@@ -119,7 +119,8 @@ long('a mesh that has lost its majority is recovered first, and the VM can move 
 long('a recovery that was killed goes on with the rest, under free names and without deleted VMs', (t) => {
   const mesh = new Sites()
   mesh.running('db', 'bb-1')
-  const [db, app] = [mesh.add('db'), mesh.add('app', { protect, dependsOn: ['db'] })]
+  const db = mesh.add('db')
+  const app = mesh.add('app', { protect, dependsOn: ['db'] })
   mesh.add('old')
   mesh.run(15_000)
   mesh.value('aa-1', 'vm.delete', { name: 'old', force: false })

@@ -44,7 +44,8 @@ for (const [run, mib] of [
       })
       return outcome.ok ? outcome.value.wireBytes : NaN
     }
-    const [near, far] = [forecast(standby), forecast(other)]
+    const near = forecast(standby)
+    const far = forecast(other)
     t.true(near < far / 10 && far > mib * MIB, `${near} and ${far} bytes`)
     // The move stores the copy again, and does not depend on the forecast.
     for (let at = 0; at < 64; at++)

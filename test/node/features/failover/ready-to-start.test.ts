@@ -34,7 +34,8 @@ class Scene extends PairMesh {
   /** User data with a secret that only aa-1 can open. */
   secrets(): object {
     const { id } = this.host('aa-1').terms
-    const [values, audience] = [new Map([['pay', 'sesame']]), { site: 'aa', project: 'default' }]
+    const values = new Map([['pay', 'sesame']])
+    const audience = { site: 'aa', project: 'default' }
     const envelope = seal(values, audience, [simSealingKeys(id).of(id)], () => randomBytes(32))
     return { cloudInit: { userData: withSealed('#cloud-config\npassword: "${secret.pay}"\n', envelope) } }
   }

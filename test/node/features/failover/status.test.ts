@@ -127,7 +127,8 @@ long('a VM is not armed while the disk of its standby is full', (t) => {
   const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
   const id = mesh.paired('web', 'aa-1', 'aa-2')
   const { host } = mesh.context('aa-2').ports
-  const [sample, well] = [host.sample.bind(host), host.sample()]
+  const sample = host.sample.bind(host)
+  const well = host.sample()
   host.sample = () => ({ ...well, diskFreeBytes: 0 })
   mesh.untilCopy('aa-1', id, 'in-sync')
   t.is(mesh.copy('aa-1', id)?.why, 'aa-2 has a full disk')

@@ -32,7 +32,9 @@ export class PairMesh extends PointMesh {
 
   /** Advances the simulation by `ms`. @returns The guest's longest stall in that time, in ms. */
   longestStall(id: string, ms: number): number {
-    let [count, sinceMs, longestMs] = [-1, this.world.nowMs, 0]
+    let count = -1
+    let sinceMs = this.world.nowMs
+    let longestMs = 0
     for (let left = ms; left > 0; left -= 100) {
       this.run(100)
       const now = this.guests().find(({ vm }) => vm === id)?.count ?? count

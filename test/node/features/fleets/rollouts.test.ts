@@ -81,7 +81,8 @@ test.serial('a revision larger than a request is kept at three sites, and can be
   t.regex(await fleet('pause till'), /^0 /)
   t.regex(await fleet('status till --wait --timeout 10s'), /^5 .*paused/)
   const [first] = mesh.value<Answer<'fleet.history'>>('bb-1', 'fleet.history', { name: 'till' })
-  const [image, holders] = [first?.images[0] ?? '', first?.keepers ?? []]
+  const image = first?.images[0] ?? ''
+  const holders = first?.keepers ?? []
   t.is(holders.length, 3)
   for (const peer of holders)
     t.true(
@@ -156,7 +157,8 @@ longSerial('the advice after a failed rollout ends the problem', async (t) => {
 longSerial('a rollback signs only what a signer has signed, and a site with signers takes it', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-rollback-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
-  const [key, io] = [join(folder, 'key'), fakeIo()]
+  const key = join(folder, 'key')
+  const io = fakeIo()
   t.is(await runCli(['signer', 'create', key], io), 0)
   Object.assign(mesh.context('cc-1').config, { signers: [/AAAA\S+/.exec(io.stdout)?.[0]] })
   await apply('next')

@@ -354,7 +354,8 @@ long('an armed VM is updated, is armed again, and fails over with its new disk',
 test('a system disk whose update a recovered log has lost is still replaced', (t) => {
   const shop = new Shop()
   shop.rollOut('base')
-  const [vm, fleet] = [shop.named(), fleetAt(shop.state, 'till')]
+  const vm = shop.named()
+  const fleet = fleetAt(shop.state, 'till')
   const member = { ...fleet.members[0]!, phase: 'stuck' as const }
   const own = specOf(vm)
   const updated = { ...own, disks: own.disks.with(1, { ...own.disks[1]!, image: 'f'.repeat(64) }) }

@@ -141,7 +141,8 @@ test('the judge', (t) => {
 })
 
 test('the log takes each step once, stays small, and never drops the stable revision', (t) => {
-  const [state, name] = [{ ...emptyMesh(), mesh: 'm' }, 'constructor']
+  const state = { ...emptyMesh(), mesh: 'm' }
+  const name = 'constructor'
   const publish = (number: number, stable: number): MeshCommand => ({
     kind: 'fleet-publish',
     name,

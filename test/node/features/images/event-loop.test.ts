@@ -32,7 +32,8 @@ import { folderOf } from '../../../storage/folder.ts'
 import { valueOf } from '../../drivers/qemu/outcome.ts'
 import { Runner } from '../../../../node/base/routine.ts'
 
-const [GIB, TIB] = [1024 ** 3, 1024 ** 4]
+const GIB = 1024 ** 3
+const TIB = 1024 ** 4
 const TASK_MS_MAX = 50
 const LIST_MS_MAX = 200
 
@@ -41,7 +42,8 @@ const LIST_MS_MAX = 200
  * delay a turn.
  */
 async function inTurns<T>(t: ExecutionContext, what: string, work: () => Promise<T>): Promise<T> {
-  let [longestMs, isOver] = [0, false]
+  let longestMs = 0
+  let isOver = false
   let before = cpuMs()
   const look = (): void => {
     const now = cpuMs()
@@ -81,7 +83,8 @@ async function storesIn(t: ExecutionContext, prepare: (manifests: string) => voi
 function writeManifest(folder: string, size: DiskSize, zeros: ZeroTree, seed: number): void {
   const part = Buffer.alloc(PART_BYTES)
   part.set(hash('sha256', `${seed}`, 'buffer'))
-  const [leaves, tops] = [Buffer.from(zeros.leaves), Buffer.from(zeros.tops)]
+  const leaves = Buffer.from(zeros.leaves)
+  const tops = Buffer.from(zeros.tops)
   leaves.set(leafOf(part))
   tops.set(nodeOver(leaves.subarray(0, PART_BYTES)))
   const image = imageOf(size, tops)

@@ -46,7 +46,8 @@ test.before(async () => {
 test.after.always(() => rm(place, { recursive: true, force: true }))
 
 async function sceneOf(t: ExecutionContext): Promise<Scene> {
-  const [folder, scratch] = [await folderOf(t), await folderOf(t)]
+  const folder = await folderOf(t)
+  const scratch = await folderOf(t)
   const raw = join(folder, 'disk.raw')
   const run = (tool: string, ...args: string[]): Buffer => execFileSync(tool, args, { cwd: folder })
   run('cp', '--sparse=always', join(place, 'disk.raw'), raw)

@@ -3,7 +3,8 @@ import { Mesh } from '../../mesh.ts'
 
 test('a job is found by the name of its VM: the one that runs, on any peer', (t) => {
   const mesh = new Mesh()
-  const [near, far] = [mesh.context('aa-1').jobs, mesh.context('aa-2').jobs]
+  const near = mesh.context('aa-1').jobs
+  const far = mesh.context('aa-2').jobs
   near.begin('01JD000000000000000000JOB1', 'move', 'web')
   near.end('01JD000000000000000000JOB1', undefined)
   const found = (): unknown => mesh.value('aa-1', 'job.show', { name: 'web' })

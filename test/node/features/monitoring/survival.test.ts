@@ -6,7 +6,8 @@ import { known } from './examples.ts'
 
 const base = known()
 const { site } = base.status
-const [VOTES, GONE] = [{ roles: [`voter site/${site}`] }, { outOfSightSince: '2026-11-21T11:00:00.000Z' }]
+const VOTES = { roles: [`voter site/${site}`] }
+const GONE = { outOfSightSince: '2026-11-21T11:00:00.000Z' }
 
 const peer = (name: string, more: Partial<PeerView> = {}): PeerView =>
   ({ ...base.peers[0], id: name, name, site, self: false, roles: [], ...more }) as PeerView

@@ -36,7 +36,8 @@ test('from the take on, commands find the VM at its new site; once it is deleted
   mesh.until('it is taken', () => mesh.handOver('bb-2', id)?.state === 'taken')
   const { observation } = mesh.context('bb-2')
   const { site } = mesh.context('aa-1').config.identity
-  const [digest, old] = [observation.digest.bind(observation), observation.digest(site)]
+  const digest = observation.digest.bind(observation)
+  const old = observation.digest(site)
   // The old site's next digest is late.
   observation.digest = (of) => (of === site ? old : digest(of))
   t.like(mesh.answer('bb-2', 'vm.stop', { name: 'web', kill: true }), {

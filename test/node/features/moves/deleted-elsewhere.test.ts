@@ -8,7 +8,8 @@ import { emptyMesh } from '../../../../node/state/mesh.ts'
 import { emptySite } from '../../../../node/state/site.ts'
 import type { Epoch } from '../../../../protocols/epoch.ts'
 
-const [vm, m] = ['site-01JD0000000000000000000VM1', '01JD0000000000000000000MV1']
+const vm = 'site-01JD0000000000000000000VM1'
+const m = '01JD0000000000000000000MV1'
 const promised: Epoch = [0, 1, 0, 1]
 
 for (const [what, deletedUnder, how] of [

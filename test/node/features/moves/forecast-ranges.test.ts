@@ -18,7 +18,9 @@ test('nine ranges in ten hold', (t) => {
   const id = mesh.running('web', 'aa-1')
   const { links } = mesh.cluster.network
   const missed = { wireBytes: [] as string[], seconds: [] as string[], downtimeSeconds: [] as string[] }
-  let [from, to, moves] = ['aa-1', 'bb-1', 0]
+  let from = 'aa-1'
+  let to = 'bb-1'
+  let moves = 0
   for (const [mbit, oneWayMs] of LINKS) {
     links.setLatency('aa', 'bb', oneWayMs)
     links.setUplink('aa', mbit)

@@ -10,7 +10,8 @@ test('a replaced host does not take again what it may have taken before', (t) =>
   const mesh = new Mesh([{ name: 'aa', peers: 5 }], 3)
   const id = mesh.running('web', 'aa-4')
   const { network } = mesh.cluster
-  const [source, destination] = [mesh.host('aa-4'), mesh.host('aa-5')]
+  const source = mesh.host('aa-4')
+  const destination = mesh.host('aa-5')
   const cutOff = ({ terms }: typeof source): void => {
     for (const other of mesh.cluster.hosts)
       if (other.terms.id !== terms.id) network.cut(terms.id, other.terms.id)

@@ -7,7 +7,8 @@ import type { Dependencies } from '../../../../node/features/moves/host/outcome.
 import { Homes } from '../../../../node/features/moves/host/homes.ts'
 import type { Epoch } from '../../../../protocols/epoch.ts'
 
-const [vm, m] = ['hill-01JD0000000000000000000VM1', '01JD0000000000000000000MV1']
+const vm = 'hill-01JD0000000000000000000VM1'
+const m = '01JD0000000000000000000MV1'
 const grant = {
   vm,
   name: 'web',

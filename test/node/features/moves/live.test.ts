@@ -100,7 +100,8 @@ test('a warm move carries the memory too, and says that it was warm', (t) => {
 for (const ending of ['done', 'cancelled'] as const)
   test(`a guest changes hosts only when the move before it is ${ending}, also one from another host`, (t) => {
     const mesh = new Mesh()
-    const [db, web] = [mesh.running('db', 'aa-2'), mesh.running('web', 'aa-1')]
+    const db = mesh.running('db', 'aa-2')
+    const web = mesh.running('web', 'aa-1')
     const first = mesh.move('aa-2', 'db', 'bb-1', { bwlimit: 8_000 })
     mesh.phaseIs('aa-2', first, 'seeding')
     const terms = { name: 'web', to: 'bb-1', mode: 'auto', after: [first] }

@@ -66,7 +66,8 @@ test('a source keeps a VM until the host that took it has confirmed that it has 
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-2')
   const { network } = mesh.cluster
-  const [source, destination] = [mesh.host('aa-2'), mesh.host('bb-1')]
+  const source = mesh.host('aa-2')
+  const destination = mesh.host('bb-1')
   mesh.slowDisks('bb-1', 2_000)
   const job = mesh.move('aa-2', 'web', 'bb-1')
   mesh.phaseIs('aa-2', job, 'preparing')

@@ -217,7 +217,8 @@ test('a drain to a place that cannot be meant changes nothing', (t) => {
 test('a plan that is cancelled while its leader looks for a VM asks for no forecast', (t) => {
   const { mesh } = meshWith('aa-2')
   const { agreement, rpc } = mesh.context(leaderOf(mesh))
-  const [call, late] = [rpc.call.bind(rpc), [] as (() => void)[]]
+  const call = rpc.call.bind(rpc)
+  const late = [] as (() => void)[]
   rpc.call = (peer, method, params, done, options) =>
     call(
       peer,

@@ -243,10 +243,12 @@ test('inside a site the forecast captures no disk while the link is tested', (t)
     })
   const { drivers } = mesh.context('aa-1').ports
   const capture = drivers.capture.bind(drivers)
-  drivers.capture = (...args) => {
-    steps.push('capturing')
-    return capture(...args)
-  }
+  Object.assign(drivers, {
+    capture(...args: Parameters<typeof capture>) {
+      steps.push('capturing')
+      capture(...args)
+    },
+  })
   mesh.value('aa-1', 'vm.forecast', { name: 'web', to: 'aa-2' })
   t.deepEqual(steps.slice(0, 2), ['tested', 'capturing'])
 })

@@ -118,7 +118,8 @@ test('an entry host stays awake, is named while it is down, and loses its ways w
     { name: 'aa', peers: 1 },
     { name: 'bb', peers: 5 },
   ])
-  const [host, shop] = [mesh.host('bb-5'), { name: 'shop', dryRun: false }]
+  const host = mesh.host('bb-5')
+  const shop = { name: 'shop', dryRun: false }
   mesh.value('aa-1', 'network.create', { ...shop, subnet: '10.77.0.0/16', default: 'allow' })
   t.is(whyStaysAwake(mesh.context('bb-1'))(host.terms.id), undefined)
   // Both issue an address for the host.

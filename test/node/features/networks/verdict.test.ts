@@ -10,14 +10,12 @@ import { ENV } from '../../../lab/namespaces.ts'
 import { LONG } from '../../../tier.ts'
 
 const subnet = '10.77.0.0/16'
-const [WEB, DB, BOTH, LAN, LAPTOP, OUTSIDE] = [
-  '10.77.0.2',
-  '10.77.0.3',
-  '10.77.0.4',
-  '10.77.0.5',
-  '10.77.0.6',
-  '192.0.2.1',
-]
+const WEB = '10.77.0.2'
+const DB = '10.77.0.3'
+const BOTH = '10.77.0.4'
+const LAN = '10.77.0.5'
+const LAPTOP = '10.77.0.6'
+const OUTSIDE = '192.0.2.1'
 const tags = { web: [WEB, BOTH], db: [DB, BOTH], lan: [LAN], laptops: [LAPTOP] }
 
 test('the first rule decides, and neither `any` nor the default closes the internet or the gateway', (t) => {

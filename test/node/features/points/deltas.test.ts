@@ -218,7 +218,8 @@ function stallResolves(mesh: DeltaMesh, at: string): () => boolean[] {
 
 test('resolving gives way to guests at the host until its chain is nearly full, and never at a holder', (t) => {
   const mesh = new DeltaMesh()
-  const [atHost, atHolder] = [stallResolves(mesh, 'aa-1'), stallResolves(mesh, 'bb-1')]
+  const atHost = stallResolves(mesh, 'aa-1')
+  const atHolder = stallResolves(mesh, 'bb-1')
   mesh.until('both resolve', () => atHost().length + atHolder().length === 2, 600_000)
   t.deepEqual([atHost(), atHolder()], [[false], [true]])
   mesh.until('the host hurries', () => atHost()[0] === true, 600_000)

@@ -6,7 +6,8 @@ import type { Holding } from '../../../../node/features/points/host/holdings.ts'
 import { parseKeep } from '../../../../node/vm/protection.ts'
 import { PointMesh } from './support.ts'
 
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
+const HOUR_MS = 3_600_000
+const DAY_MS = 86_400_000
 
 test('a year of hourly points thins out to the last day, 7 days, 4 weeks and 6 months', (t) => {
   const firstMs = Date.UTC(2026, 0, 1)
@@ -55,7 +56,8 @@ test("a VM has its site's rule until it has its own, and goes back to a time", (
   t.like(mesh.typed('aa-2', 'site.protect', { changes: { every: '1s' } }), { failure: { code: 'USAGE' } })
   mesh.value('aa-2', 'site.protect', { changes: { every: '5s', keep: '40s' } })
   mesh.run(22_000)
-  const [thenMs, then] = [mesh.context('aa-1').ports.clock.wallMs(), mesh.count(id)]
+  const thenMs = mesh.context('aa-1').ports.clock.wallMs()
+  const then = mesh.count(id)
   mesh.run(20_000)
   const perSecond = (mesh.count(id) - then) / 20
   mesh.done('aa-1', 'vm.restore', { name: 'web', atMs: thenMs })

@@ -61,7 +61,8 @@ test('a full store pauses the points of a VM, and not its guest', (t) => {
   const { points, ports } = mesh.context('aa-1')
   const disk = ports.host.disk.bind(ports.host)
   Object.assign(ports.host, { disk: () => ({ totalBytes: 2 ** 40, freeBytes: 2 ** 20 }) })
-  const [made, counted] = [points.holdings.of(id).length, mesh.count(id)]
+  const made = points.holdings.of(id).length
+  const counted = mesh.count(id)
   mesh.run(8_000)
   t.is(points.schedule.failureOf(id)?.code, 'QUOTA')
   t.like(mesh.ended('aa-1', 'vm.snapshot', { name: 'web' }), { code: 'QUOTA' })

@@ -10,7 +10,8 @@ import { type Point, withoutDeltas } from '../../../../protocols/points.ts'
 import { long } from '../../../tier.ts'
 import { PointMesh } from './support.ts'
 
-const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
+const HOUR_MS = 3_600_000
+const DAY_MS = 86_400_000
 const SITES = [
   { name: 'aa', peers: 1 },
   { name: 'bb', peers: 1 },
@@ -40,7 +41,9 @@ test('points are made for the rpo, and `keep` applies to one of each `every`', (
 test('the replica that came last stays beside one that claims to be newer, and outlives its successor', (t) => {
   const replica = (storedMs: number): Holding =>
     ({ role: 'replica', storedMs, keepMs: 10, point: { storedMs } }) as never
-  const [old, last, forged] = [replica(1), replica(3), replica(2)]
+  const old = replica(1)
+  const last = replica(3)
+  const forged = replica(2)
   t.deepEqual(expired([old, last, forged], DAY_MS, '1s'), [old.point])
   t.deepEqual([extendedKeepMs(last, 5), extendedKeepMs(last, DAY_MS + 3)], [undefined, DAY_MS])
 })

@@ -64,7 +64,8 @@ test('a restore that was committed is carried out once, whenever its host loses 
   const saved = mesh.count(id)
   for (const [round, afterMs] of [0, 5, 12, 20, 30, 45, 70].entries()) {
     mesh.run(4_000)
-    const [late, epoch] = [mesh.count(id), mesh.vm('aa-1', id)?.epoch]
+    const late = mesh.count(id)
+    const epoch = mesh.vm('aa-1', id)?.epoch
     mesh.typed('aa-1', 'vm.restore', { name: 'web', point: 'one' })
     mesh.until('the commit', () => mesh.vm('aa-1', id)?.epoch !== epoch)
     mesh.run(afterMs)

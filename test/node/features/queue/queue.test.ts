@@ -126,7 +126,8 @@ test('commands are carried out in their order, or refused, expired or cancelled'
   t.like(mesh.answer('aa-1', 'job.cancel', { name: stop }), { failure: { code: 'NOT_PENDING' } })
 
   // The entry of a deposed leader comes late, also after its verdict was forgotten.
-  const [site, till] = [structuredClone(mesh.context('bb-1').agreement.site.state), mesh.named('till')]
+  const site = structuredClone(mesh.context('bb-1').agreement.site.state)
+  const till = mesh.named('till')
   const late = { kind: 'vm-delete', vm: till.id, queued: { id: stop, seen: versionOf(till) } } as const
   const idAt = (at: number): string => newUlid(mesh.in(at), () => 0)
   t.like(applySite(site, late), { failure: { code: 'NOT_PENDING' } })

@@ -115,7 +115,8 @@ test('alerts.webhook knows the URLs of Slack and Discord', (t) => {
 })
 
 test('a refusal and a login page are failures, which quote nothing', async (t) => {
-  const [refusing, page] = [await service(t, 404, 'no /secret'), await service(t, 200, '\n<!doctype html>')]
+  const refusing = await service(t, 404, 'no /secret')
+  const page = await service(t, 200, '\n<!doctype html>')
   t.is(
     await send(webhook(`http://${refusing.host}/secret`, 'slack')),
     'it answered with status 404: it does not know this URL',
@@ -177,7 +178,8 @@ test('syslog gets a record for each alert, and a port of something else is a fai
 })
 
 test('alert test tells the result of each target, and exits with 0 only if all have the alert', async (t) => {
-  const [good, bad] = [await service(t), await service(t, 401)]
+  const good = await service(t)
+  const bad = await service(t, 401)
   const udp = createSocket('udp4')
   await once(udp.bind(0, '127.0.0.1'), 'listening')
   t.teardown(() => udp.close())

@@ -4,7 +4,8 @@ import { USAGE_VMS_MAX } from '../../../../protocols/limits.ts'
 import { must, ok } from '../../../../protocols/outcome.ts'
 import type { HistoryStore } from '../../../../storage/history-store.ts'
 
-const [HOUR, DAY] = [3_600_000, 86_400_000]
+const HOUR = 3_600_000
+const DAY = 86_400_000
 const TILL = { id: 'a', name: 'till', project: 'retail', diskMiB: 10_240 }
 const GUEST = { cpus: 2, memoryMiB: 512 }
 

@@ -88,7 +88,8 @@ test('a pull waits until an operator insists, and nothing inside the site waits'
     conditions.map(({ rule }) => rule),
     ['budget-low', 'budget-spent'],
   )
-  const [job, other] = [mesh.pull('bb-1'), mesh.pull('bb-2')]
+  const job = mesh.pull('bb-1')
+  const other = mesh.pull('bb-2')
   mesh.run(25_000)
   mesh.waits('bb-1', job)
   t.is(mesh.bulkBytes(), 0)
@@ -166,7 +167,8 @@ long('a backup to a bucket is counted, interrupted and repeated, unless the buck
   const mesh = new BudgetMesh()
   mesh.budget(1e9)
   const context = mesh.context('bb-2')
-  const [waits, ends]: [string[], Outcome<unknown>[]] = [[], []]
+  const waits: string[] = []
+  const ends: Outcome<unknown>[] = []
   let attempts = 0
   const backups: Partial<Backups> = {
     endpoint: (place, done) => done(ok(place.replace('s3', 'https'))),

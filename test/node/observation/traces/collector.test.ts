@@ -66,10 +66,8 @@ test('a rollout is one trace, through a change of leader and with the spans of a
 })
 
 test('a collector that refuses is reported once, and one that is silent does not hold up a stop', async (t) => {
-  const [refusing, silent] = [
-    await openCollector(),
-    createServer((socket) => socket.resume()).listen(0, '127.0.0.1'),
-  ]
+  const refusing = await openCollector()
+  const silent = createServer((socket) => socket.resume()).listen(0, '127.0.0.1')
   t.teardown(refusing.close)
   t.teardown(() => void silent.close())
   await once(silent, 'listening')

@@ -37,7 +37,8 @@ export function vmaParts(config: string, devices: Readonly<Record<string, Buffer
   const parts = [summed(header, 32)]
   const zeros = Buffer.alloc(4_096)
   while (clusters.length > 0) {
-    const [head, blocks] = [Buffer.alloc(512).fill('VMAE', 0, 4).fill('backup', 8, 24), [] as Buffer[]]
+    const head = Buffer.alloc(512).fill('VMAE', 0, 4).fill('backup', 8, 24)
+    const blocks = [] as Buffer[]
     for (const [entry, { disk, id, number }] of clusters.splice(0, 59).entries()) {
       let mask = 0
       for (let bit = 0; bit < 16; bit++) {

@@ -131,7 +131,8 @@ const backup = (): [Buffer, Buffer, Buffer] => vmaParts('', { a: DISK }) as [Buf
 
 test('a VMA gives its disk, also one that ends within a block', (t) => {
   const [header, head, blocks] = backup()
-  const [vma, disk] = [new Vma(header), Buffer.alloc(DISK.length)]
+  const vma = new Vma(header)
+  const disk = Buffer.alloc(DISK.length)
   for (const { from, length, to } of vma.extent(head).runs) disk.set(blocks.subarray(from, from + length), to)
   t.true(disk.equals(DISK))
   t.is(vma.doneBytes, vma.totalBytes)

@@ -30,7 +30,8 @@ export class CaptureTurns {
   ): Promise<T> {
     if (moment === undefined) await this.#running.get(vm)?.preempt('its move')
     if (this.#running.has(vm)) throw new GodwitError({ code: 'BUSY', vm, by: 'another capture of its disks' })
-    const [stopping, ended] = [new AbortController(), Promise.withResolvers<void>()]
+    const stopping = new AbortController()
+    const ended = Promise.withResolvers<void>()
     const { signal } = stopping
     const preempt: Preempt = (by) => {
       stopping.abort(new GodwitError({ code: 'BUSY', vm, by }))

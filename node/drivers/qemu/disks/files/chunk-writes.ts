@@ -64,7 +64,8 @@ async function writeChunk(
   const position = index * manifest.chunkBytes
   // The disk may be longer than the image. The part beyond the image is filled with zeros.
   const length = Math.min(manifest.chunkBytes, disk.bytes - position)
-  const [before, after] = [Buffer.alloc(length), Buffer.alloc(length)]
+  const before = Buffer.alloc(length)
+  const after = Buffer.alloc(length)
   noteBulk(length)
   const id = chunkAt(manifest, index)
   const read = disk.read(position, before)

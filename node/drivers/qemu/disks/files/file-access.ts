@@ -99,7 +99,8 @@ const probes = new Map<Tool, { readonly of: string | undefined; readonly hasRing
 
 export async function hasIoUring(program: Tool): Promise<boolean> {
   if (!isRingAllowed()) return false
-  const [of, known] = [identityOf(program), probes.get(program)]
+  const of = identityOf(program)
+  const known = probes.get(program)
   if (known !== undefined && known.of === of) return known.hasRing
   const hasRing = opensWithRing(program)
   probes.set(program, { of, hasRing })

@@ -78,7 +78,8 @@ export const baseName = (slot: number, disk: Layered): string =>
  * overlay. Fails on a file system without hard links.
  */
 export async function addTop(folder: string, slot: number, number: number, base: Manifest): Promise<void> {
-  const [top, frozen] = [diskPath(folder, slot), layerName(slot, number)]
+  const top = diskPath(folder, slot)
+  const frozen = layerName(slot, number)
   await using overlay = await OverlayFile.open(top)
   await linkAs(top, join(folder, frozen))
   await createLayer(join(folder, layerName(slot, number + 1)), frozen, overlay.bytes, base)
@@ -123,7 +124,8 @@ export async function pointAtBase(
   slot: number,
   disk: Layered & { layers: Layers },
 ): Promise<void> {
-  const [path, base] = [join(folder, layerName(slot, disk.layers.number)), baseName(slot, disk)]
+  const path = join(folder, layerName(slot, disk.layers.number))
+  const base = baseName(slot, disk)
   if ((await backingOf(path)) !== base) await setRawBacking(path, base)
 }
 

@@ -75,7 +75,8 @@ export class ServedDisks {
 async function switchToFile(qmp: Qmp, { index, base }: ServedDisk): Promise<void> {
   const nodes = await nodesOf(qmp)
   const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)
-  const [served, written] = [`disk${index}-served`, `disk${index}-base`]
+  const served = `disk${index}-served`
+  const written = `disk${index}-base`
   // Each step is checked first, because the peer may have done part of the switch before a restart.
   if (!has(served)) return
   if (!has(written))

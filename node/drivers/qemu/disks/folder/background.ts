@@ -72,7 +72,8 @@ export class Background {
     await this.#inEach(async (here) => {
       for (const { disks, folder } of here.held.isInPlace ? here.allSets() : [])
         for (const [slot, disk] of disks().slice().entries()) {
-          const [image, path] = [baseOf(disk), join(folder, baseName(slot, disk))]
+          const image = baseOf(disk)
+          const path = join(folder, baseName(slot, disk))
           const isBase = (): boolean =>
             disks()[slot]?.image === disk.image && disks()[slot]?.layers === disk.layers
           if (image !== undefined && here.held.isDue(path) && (await exists(path)))

@@ -31,7 +31,8 @@ export async function makeCopy(
 ): Promise<void> {
   try {
     await here.stage(name, state, undefined)
-    const [folder, disks] = [here.staged.folder(name), here.staged.find(name, state) ?? []]
+    const folder = here.staged.folder(name)
+    const disks = here.staged.find(name, state) ?? []
     await here.completeBases(name, imagesOf(disks))
     for (const index of disks.keys()) await syncFolder(diskPath(folder, index))
     await writeRecord(folder, { version: 1, disks, origin })
@@ -71,7 +72,8 @@ export async function promoteCopy(
   vm: VmId,
   { origin, variables }: Extras,
 ): Promise<void> {
-  const [folder, disks] = [here.pathOf('copies', name), copyNamed(here, name)]
+  const folder = here.pathOf('copies', name)
+  const disks = copyNamed(here, name)
   if (here.vms.has(vm)) throw wrongState(vm, 'on this host with disks of its own', 'taken over')
   await here.id.check()
   await putVariables(folder, variables)

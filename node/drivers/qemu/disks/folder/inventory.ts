@@ -168,7 +168,8 @@ export class Inventory {
     const disks = (): Disk[] => this[kind].get(name) ?? []
     const save: DiskSet['save'] = (slot, layers) =>
       this.writing(folder, async () => {
-        const [list, record] = [disks(), await readRecord(folder)]
+        const list = disks()
+        const record = await readRecord(folder)
         const disk = { ...(list[slot] as Disk), layers }
         if (record === undefined)
           throw new GodwitError({ code: 'DATA_CORRUPT', what: folder, why: 'disks.json has changed' })

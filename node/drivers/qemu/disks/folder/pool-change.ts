@@ -74,11 +74,9 @@ async function ownFilesBytes(here: Inventory, vm: VmId): Promise<number> {
  * @throws GodwitError ILLEGAL_STATE while the guest runs; QUOTA; DISK_FULL
  */
 export async function changePool(from: Inventory, to: Inventory, vm: VmId): Promise<void> {
-  const [disks, folder, partial] = [
-    from.vms.get(vm),
-    from.pathOf('vms', vm),
-    to.pathOf('vms', `${vm}${PARTIAL}`),
-  ]
+  const disks = from.vms.get(vm)
+  const folder = from.pathOf('vms', vm)
+  const partial = to.pathOf('vms', `${vm}${PARTIAL}`)
   if (disks === undefined) return
   for (const { id } of [from, to]) await id.check()
   await refuseInUse(vm, folder, disks, 'moved to another pool')

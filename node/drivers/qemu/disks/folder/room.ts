@@ -17,7 +17,8 @@ const sharedIn = (here: Inventory, disks: readonly Disk[], disk: Disk): ImageId 
 
 /** Returns the bytes that deleting the named disks would free. */
 export async function ownBytes(here: Inventory, kind: Kind, name: string): Promise<number> {
-  const [disks, folder] = [here[kind].get(name) ?? [], here.pathOf(kind, name)]
+  const disks = here[kind].get(name) ?? []
+  const folder = here.pathOf(kind, name)
   const unshared = disks.filter((disk) => sharedIn(here, disks, disk) === undefined)
   let bytes = 0
   for (const [slot, disk] of disks.entries()) {

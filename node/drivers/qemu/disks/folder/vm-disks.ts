@@ -37,7 +37,8 @@ export async function prepare(
   extras: Extras,
 ): Promise<DiskFile[]> {
   await here.id.check()
-  const [folder, existing] = [here.pathOf('vms', vm), here.vms.get(vm)]
+  const folder = here.pathOf('vms', vm)
+  const existing = here.vms.get(vm)
   await readyToOpen(vm, folder, existing ?? [])
   // A restore must work for a VM whose disks.json is lost. The old folder is moved to `kept/`, because its files may
   // still be useful.
@@ -146,14 +147,17 @@ export async function change(
   open?: OpenDisks,
   renewal?: string,
 ): Promise<void> {
-  const [folder, old] = [here.pathOf('vms', vm), here.vms.get(vm)]
+  const folder = here.pathOf('vms', vm)
+  const old = here.vms.get(vm)
   if (old === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
   await here.id.check()
   if (open === undefined) await refuseInUse(vm, folder, old, 'changed')
   await finishFreezes(vm, folder, old)
-  const [disks, swap] = [[...old], randomUUID()]
+  const disks = [...old]
+  const swap = randomUUID()
   for (const { bytes: wanted, image, slot } of changes) {
-    const [path, before] = [diskPath(folder, slot), old[slot]]
+    const path = diskPath(folder, slot)
+    const before = old[slot]
     if (image === undefined) {
       if (before !== undefined)
         disks[slot] = { ...before, bytes: await (open?.grow(slot, wanted) ?? growOverlay(path, wanted)) }

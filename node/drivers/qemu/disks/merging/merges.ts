@@ -196,7 +196,8 @@ export class Merge {
   /** Brings the disk's files and QEMU's block graph into the state that disks.json records. */
   async #arrange(writer: Writer | undefined): Promise<void> {
     const { folder, slot } = this.#disk
-    const [disk, { base, frozen }] = [this.#layered(), this.#paths()]
+    const disk = this.#layered()
+    const { base, frozen } = this.#paths()
     const { number } = disk.layers
     if (writer === undefined) await deleteLent(folder)
     else await freeze(writer, slot, join(folder, layerName(slot, number + 1)), layerName(slot, number))
@@ -210,7 +211,8 @@ export class Merge {
   async #hash(): Promise<number> {
     const { held } = this.#ports
     const { onProgress, pace, signal } = this.#disk
-    const [{ layers }, paths] = [this.#layered(), this.#paths()]
+    const { layers } = this.#layered()
+    const paths = this.#paths()
     using base = await held.pin(paths.base)
     using frozen = await held.pin(paths.frozen, base)
     await using overlay = await OverlayFile.open(paths.frozen)
@@ -261,7 +263,8 @@ export class Merge {
     const { folder, name, slot } = this.#disk
     const { held, inTurn, isShared, withdraw } = this.#ports
     const { base: image = '', ...layers } = this.#layered().layers
-    const [{ base, frozen }, own] = [this.#paths(), join(folder, ownName(slot, layers.number))]
+    const { base, frozen } = this.#paths()
+    const own = join(folder, ownName(slot, layers.number))
     const facts = await this.facts(await this.coveredBytes(frozen))
     if (facts.isShared && !mayCopy(facts)) return false
     await (facts.isShared ? this.#copyBase(base, own) : linkAs(base, own))
@@ -300,7 +303,8 @@ export class Merge {
     const { name, onProgress, pace, signal, slot } = this.#disk
     const { held, isRead, refillReserves } = this.#ports
     const { inPlace } = held.stores.chunks
-    const [disk, paths] = [this.#layered(), this.#paths()]
+    const disk = this.#layered()
+    const paths = this.#paths()
     const image = await manifestOf(disk.layers.content, held.stores)
     using base = await held.pin(paths.base)
     using frozen = await held.pin(paths.frozen, base)
@@ -364,7 +368,8 @@ export class Merge {
   async #finish(): Promise<void> {
     const { signal, slot } = this.#disk
     const { held, inTurn, publish } = this.#ports
-    const [disk, paths] = [this.#layered(), this.#paths()]
+    const disk = this.#layered()
+    const paths = this.#paths()
     const { before: _, ...layers } = disk.layers
     await this.#alone(async (writer) => {
       if (writer !== undefined) await relink(writer, slot, undefined, paths.base)
@@ -438,7 +443,8 @@ async function nextStep(
   const { chunkBytes } = image
   const unit = Math.max(chunkBytes, overlay.clusterBytes)
   const chunks = new ChunkSet(image)
-  let [end, sum] = [overlay.bytes, 0]
+  let end = overlay.bytes
+  let sum = 0
   for await (const piece of overlay.pieces({ start, length: overlay.bytes - start })) {
     const past = piece.start + piece.length
     for (let at = piece.start; at < past; at += chunkBytes - (at % chunkBytes)) {

@@ -352,7 +352,8 @@ export class DiskUpkeep {
         await begun?.catch(() => {})
       }
     }
-    const [read, save] = [(): Disk => set.disks()[slot] as Disk, (layers: Layers) => set.save(slot, layers)]
+    const read = (): Disk => set.disks()[slot] as Disk
+    const save = (layers: Layers) => set.save(slot, layers)
     return new Merge({ name, folder, slot, read, save, alone, signal, pace, onProgress }, this.#ports)
   }
 }

@@ -6,7 +6,9 @@ import { CARD, RoutedMesh } from './support.ts'
 
 test('a site that is cut off keeps its plans through a power cut, and both sides catch up', (t) => {
   const mesh = new RoutedMesh([1, 2, 1])
-  const [far, one, two] = [mesh.add('aa-1', 'far'), mesh.add('bb-1', 'one'), mesh.add('bb-2', 'two')]
+  const far = mesh.add('aa-1', 'far')
+  const one = mesh.add('bb-1', 'one')
+  const two = mesh.add('bb-2', 'two')
   t.deepEqual(mesh.host('cc-1').routers.plans, [])
   t.is(mesh.context('cc-1').routing.cardsOf(mesh.plan('aa-1')?.id ?? '').length, 3)
   mesh.run(2_000)
@@ -18,7 +20,8 @@ test('a site that is cut off keeps its plans through a power cut, and both sides
   t.deepEqual(mesh.plan('bb-2'), before)
   mesh.host('bb-1').start()
   mesh.run(20_000)
-  const [three, other] = [mesh.add('bb-1', 'three'), mesh.add('cc-1', 'other')]
+  const three = mesh.add('bb-1', 'three')
+  const other = mesh.add('cc-1', 'other')
   t.deepEqual([mesh.walk('bb-2', one), mesh.walk('bb-2', three), mesh.walk('bb-1', two)].map(String), [
     'bb-2,bb-1',
     'bb-2,bb-1',
@@ -39,7 +42,8 @@ test('a service answers without unhealthy VMs and those of silent hosts', (t) =>
   const mesh = new RoutedMesh()
   const spec = { services: ['www'], health: { checks: ['probe'], interval: '1s', failures: 1, restarts: 0 } }
   mesh.add('aa-1', 'client')
-  const [b, c] = [mesh.add('bb-1', 'web', spec), mesh.add('cc-1', 'web', spec)]
+  const b = mesh.add('bb-1', 'web', spec)
+  const c = mesh.add('cc-1', 'web', spec)
   const answers =
     (host: string, ...all: string[]) =>
     () =>
@@ -93,7 +97,8 @@ long('comparisons alone carry cards through a mesh of few connections, and then 
   t.true(mesh.until('it is known', () => mesh.walk('nn-1', db).at(-1) === 'cc-1') < 10_000)
   mesh.run(30_000)
   const { transport } = mesh.context('nn-1').ports
-  const [request, asked] = [transport.request.bind(transport), new Set<string>()]
+  const request = transport.request.bind(transport)
+  const asked = new Set<string>()
   transport.request = (...args) => (asked.add(args[1]), request(...args))
   mesh.run(120_000)
   t.false(asked.has('/godwit/cards/1'))

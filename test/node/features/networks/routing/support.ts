@@ -41,7 +41,8 @@ export class RoutedMesh extends PairMesh {
     const path = [from]
     while (path.length < 8) {
       const plan = this.plan(path.at(-1) ?? '')
-      const [card, route] = [plan?.cards.find((each) => each.address === address), plan?.routes[address]]
+      const card = plan?.cards.find((each) => each.address === address)
+      const route = plan?.routes[address]
       if (card !== undefined && (route === undefined || (path.length > 1 && card.isLeaving !== true)))
         return path
       const next = this.cluster.hosts.find(({ terms }) => terms.id === route)

@@ -87,7 +87,8 @@ test('hosts whose ids have one hash get different addresses, in any order', (t) 
     Map.groupBy(ids, hashed)
       .values()
       .find(({ length }) => length > 1) ?? []
-  const [one, other] = [new Numbering(twins), new Numbering(twins.toReversed())]
+  const one = new Numbering(twins)
+  const other = new Numbering(twins.toReversed())
   t.not(one.displaced, '')
   for (const peer of twins) t.is(other.peerAt(one.addressOf(peer, 'guests')), peer)
 })
@@ -110,7 +111,8 @@ test('a relay gets no address of guests, and only a new session removes a host',
 })
 
 test('the mesh path drops beyond its window, but not probes, and recovers from lost acknowledgements', (t) => {
-  const [sender, receiver] = [new PacketWindow(), new PacketWindow()]
+  const sender = new PacketWindow()
+  const receiver = new PacketWindow()
   t.is(Array.from({ length: 500 }).filter(() => sender.admit(1_024, 0) !== undefined).length, 128)
   t.truthy(sender.admit(80, 0))
   const sent = sender.admit(1_024, 250) ?? 0

@@ -9,7 +9,9 @@ import { Mesh } from '../../../mesh.ts'
 /** aa-1 is open and uses no network; bb-1 and cc-1 have guests behind NAT. */
 function open(nat: SimTunnelDevices['nat']) {
   const mesh = new Mesh(['aa', 'bb', 'cc'].map((name) => ({ name, peers: 1 })))
-  const [relay, here, there] = [mesh.host('aa-1'), mesh.host('bb-1'), mesh.host('cc-1')]
+  const relay = mesh.host('aa-1')
+  const here = mesh.host('bb-1')
+  const there = mesh.host('cc-1')
   mesh.value('aa-1', 'network.create', { name: 'shop', subnet: '10.77.0.0/16', default: 'allow' })
   Object.assign(here.tunnels, { nat: 'ports-kept', hasRouters: () => true })
   Object.assign(there.tunnels, { nat, hasRouters: () => true })
