@@ -116,6 +116,7 @@ const LISTED_BY: Readonly<Record<string, string | undefined>> = {
   publication: 'godwit image list',
   'peer or site': 'godwit peer list',
   'kept copy': 'godwit image kept',
+  replica: 'godwit vm replica list',
   snapshot: 'godwit vm snapshot list VM',
   'recovery point': 'godwit vm points VM',
   'user data of vm': undefined,

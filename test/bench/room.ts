@@ -37,7 +37,7 @@ const CASES: Readonly<Record<string, (mib: number, options: Options) => Promise<
     await hosts.type('vm protect web --off')
     const before = await hosts.hashOfData('quay')
     // This machine then needs room for two copies, and not for three.
-    for (const line of ['vm replica delete web --yes', 'image prune --yes']) await hosts.type(line, 'heron')
+    await hosts.type('image prune --yes', 'heron')
     const moved = await hosts.sentTo('crane', () => hosts.type('vm move web --to crane'))
     rows.push(lower('life', 'sent by its move, over data', moved / (mib * MIB), 'x'))
     await atRest("at a move's destination", 'crane')
