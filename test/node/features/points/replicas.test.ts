@@ -141,13 +141,15 @@ long('a flood of points with a short rule and false times ends no earlier replic
   mesh.value('bb-1', 'image.prune', { force: true, dryRun: false })
   mesh.run(90_000)
   t.true(before.length > 3)
+  // The holder may hash a replica's deltas meanwhile, which changes its images. So each replica is started instead of compared.
   t.deepEqual(
     held(mesh, id)
       .slice(0, -1)
-      .map(({ point }) => point),
-    before,
+      .map(({ point }) => point.id),
+    before.map((point) => point.id),
   )
-  mesh.done('bb-1', 'vm.copy', { name: 'aa/web', as: 'old', point: before[0]?.id })
+  for (const point of before)
+    mesh.done('bb-1', 'vm.copy', { name: 'aa/web', as: `old-${point.number}`, point: point.id })
 })
 
 long('a VM that is off is not late, also after a cut, a reboot and its start', (t) => {
