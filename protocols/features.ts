@@ -86,6 +86,7 @@ export const STACKS = 37
 export const UNATTENDED = 38
 export const BARRED_VMS = 39
 export const FAST_DISKS = 40
+export const OWNED_FACTS = 41
 
 /** All features, in the order of their levels. docs/internals/protocols.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -351,6 +352,13 @@ export const FEATURES: readonly Feature[] = [
     name: 'fast disks, and machine layout 5',
     gates: 'fields `chains` and `step` of recovery points; `machine: 5` and `pluggedCpus` in a spec',
     until: 'each recovery point hashes all chunks that have changed, and new VMs get machine layout 4',
+  },
+  {
+    level: OWNED_FACTS,
+    name: 'versions of records, and labels of disks',
+    gates: 'fields `version` and `revision` of the record of a VM; command `host-report` of a site group',
+    until:
+      "a recovery of a site's log can undo a stop, a `vm set` or an update that the VM's host has already applied",
   },
 ]
 
