@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs'
 import { Argument, Command, CommanderError, InvalidArgumentError } from 'commander'
 import { watchStreams } from '../node/cli/streams.ts'
 import { runBatch, runHere } from './batch.ts'
+import { savedScript, variantCount } from './chain/added-faults.ts'
 import { CHAIN, shrunk } from './chain/kind.ts'
 import { readScript, type Step } from './chain/script.ts'
 import type { Kind, Range, Report } from './kind.ts'
@@ -25,7 +26,13 @@ const SHRUNK_MAX = 3
 
 type Seeds = { seed?: number; seeds?: number; threads?: number; twice?: true; json?: true }
 type PeersOptions = Seeds & { peers?: number; seconds?: number }
-type ChainOptions = Seeds & { shops?: number; script?: Step[]; trace?: true; shrink: boolean }
+type ChainOptions = Seeds & {
+  shops?: number
+  script?: Step[]
+  addFaults?: string[]
+  trace?: true
+  shrink: boolean
+}
 type RaftOptions = Seeds & {
   minutes?: number
   scenario?: string
@@ -53,6 +60,10 @@ async function main(args: readonly string[]): Promise<number> {
   )
     .option('--shops <N>', 'number of shops (default and least: 3)', count)
     .option('--script <FILE>', 'run the steps in FILE, as printed for a failing seed', script)
+    .option(
+      '--add-faults <FILE...>',
+      'run saved scripts with one more fault after each step; --seed and --seeds choose among these variants',
+    )
     .option('--trace', 'print every command with its end, and what hosts and guests do')
     .option('--no-shrink', 'do not shrink failing seeds')
     .action((options: ChainOptions) => end(chain(options)))
@@ -167,10 +178,18 @@ async function peers(scenario: Scenario, options: PeersOptions): Promise<number>
 
 function chain(options: ChainOptions): Promise<number> {
   const shops = Math.max(3, options.shops ?? 0)
-  const job = { ...rangeOf(options), shops, script: options.script, isTraced: options.trace === true }
+  const saved = options.addFaults?.map((file) => savedScript(file, readFileSync(file, 'utf8')))
+  const all = saved && options.seed === undefined && { seeds: variantCount(saved) }
+  const job = {
+    ...rangeOf({ ...all, ...options }),
+    saved,
+    shops,
+    script: options.script,
+    isTraced: options.trace === true,
+  }
   return many(CHAIN, job, options, async (failed) => {
     const stream = options.json === true ? process.stderr : process.stdout
-    for (const report of options.shrink ? failed.slice(0, SHRUNK_MAX) : [])
+    for (const report of options.shrink && !saved ? failed.slice(0, SHRUNK_MAX) : [])
       stream.write(await shrunk(job, report))
   })
 }

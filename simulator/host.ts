@@ -41,7 +41,7 @@ import { SimHypervisor } from './hypervisor.ts'
 import { eventLog } from '../node/base/events/event-log.ts'
 import { type Log, silentLog } from '../node/base/log.ts'
 import { SimJournal } from './journal.ts'
-import type { Life } from './peer-process.ts'
+import { type Life, WALL_START_MS } from './peer-process.ts'
 import type { SimNetwork, SimPeer } from './network.ts'
 import { sharedBytes } from './shared-values.ts'
 import { SimStore } from './store.ts'
@@ -159,6 +159,7 @@ export class SimHost {
   readonly #knownPlaces = new Map<string, KnownPlace>()
   #lagMs: Life['lagMs']
   #mark: Position | undefined
+  #wallSkewMs = 0
   #boots = 1
   /** The number of Raft generations that an operator has started on this host by a recovery or restore. */
   #generations = 0
@@ -226,7 +227,10 @@ export class SimHost {
 
   /** Joins the network without a node, as a peer does before it is admitted. */
   plug(): SimPeer {
-    this.peer ??= this.#network.join(this.terms.id, this.terms.site, { drift: this.drift })
+    this.peer ??= this.#network.join(this.terms.id, this.terms.site, {
+      drift: this.drift,
+      wallSkewMs: this.#wallSkewMs,
+    })
     this.peer.life.lagMs = this.#lagMs
     return this.peer
   }
@@ -391,6 +395,16 @@ export class SimHost {
     }
     set(() => factor * dice() * (dice.chance(WORK.longShare) ? WORK.longMs : WORK.usualMs))
     return () => set(undefined)
+  }
+
+  /** Sets the host's clock to a date, which outlasts restarts. Returns a function that sets the clock right again. */
+  setDate(wallMs: number): () => void {
+    const skew = (ms: number): void => {
+      this.peer?.life.jump(ms - this.#wallSkewMs)
+      this.#wallSkewMs = ms
+    }
+    skew(Math.ceil(wallMs - WALL_START_MS - this.#world.nowMs))
+    return () => skew(0)
   }
 
   /**

@@ -14,7 +14,7 @@ export type ClockFaults = {
 }
 
 /** The wall time at which a simulation starts, 2027-01-15. The date is arbitrary. */
-const WALL_START_MS = 1_800_000_000_000
+export const WALL_START_MS = 1_800_000_000_000
 
 export class Life {
   readonly clock: Clock

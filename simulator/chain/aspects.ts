@@ -7,7 +7,11 @@ import type { Vm } from './shops.ts'
 /** A VM's changeable properties by name. A property that the VM lacks counts as an empty string. */
 export type Aspects = Readonly<Record<string, string>>
 
-export function aspectsOf({ host, record, spec }: Vm): Aspects {
+type Described = Pick<Vm, 'host' | 'spec'> & {
+  readonly record: Pick<Vm['record'], 'deleting' | 'name' | 'wanted'>
+}
+
+export function aspectsOf({ host, record, spec }: Described): Aspects {
   // Three keys are left out because the site changes them itself: it writes `applied` and `removedDisks`, and updates
   // `dependsOn` when a VM is renamed.
   const {

@@ -5,6 +5,7 @@ import { Addresses } from '../checkers/addresses.ts'
 import type { SimHost } from '../host.ts'
 import { type Ran, Terminals } from '../terminals.ts'
 import type { World } from '../world.ts'
+import { Applied } from './checkers/applied.ts'
 import { Changes } from './checkers/changes.ts'
 import { Data } from './checkers/data.ts'
 import { Results } from './checkers/results.ts'
@@ -41,6 +42,7 @@ export class Chain {
   readonly script: Step[] = []
   /** The first violation of each rule for each subject. A run continues after a violation. */
   readonly findings: Finding[] = []
+  readonly #applied: Applied
   readonly #changes: Changes
   readonly #results: Results
   readonly #rollouts: Rollouts
@@ -59,6 +61,7 @@ export class Chain {
     this.terminals = new Terminals(world, { cwd: folder, env: { PAY: 'secret' } })
     this.orders = new Orders(this.shops)
     this.data = new Data(this.shops, this.orders, this.flag)
+    this.#applied = new Applied(this.shops, this.orders, this.flag)
     this.#changes = new Changes(this.shops, this.orders, this.flag)
     this.#results = new Results(this.shops, this.orders, this.data, this.flag)
     this.#takeovers = new Takeovers(this.shops, this.orders, this.flag)
@@ -109,7 +112,8 @@ export class Chain {
     const fault = FAULTS[name]
     if (fault === undefined)
       throw new Error(`there is no fault ${name}: use ${Object.keys(FAULTS).join(', ')}`)
-    const struck = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
+    const hosts = fault.silences === 'site' ? shops.cluster.hostsOf(host.terms.site) : [host]
+    const struck = fault.isHarmless === true ? [] : hosts
     if (!shops.up().includes(host) || [...this.#faults.values()].flat().some((each) => struck.includes(each)))
       return () => {}
     this.#look()
@@ -165,6 +169,7 @@ export class Chain {
 
   #look(): void {
     this.orders.look()
+    this.#applied.look()
     this.#changes.look()
     this.data.look()
   }

@@ -12,6 +12,8 @@ type Fault = {
   readonly weight: number
   /** Whether the fault makes the host, or its whole site, unreachable for other peers. */
   readonly silences?: 'host' | 'site'
+  /** Whether the host must work as usual. Such a fault excuses nothing, and other faults may strike meanwhile. */
+  readonly isHarmless?: true
   strike(host: SimHost, shops: Shops): (() => void) | void
 }
 
@@ -83,6 +85,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       return () => peer?.life.jump(-2 * DAY_MS)
     },
   },
+  'clock-1970': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(0) },
+  'clock-2041': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(Date.UTC(2041, 0)) },
   'disk-full': { weight: 1, strike: (host) => host.fillDisk() },
   unmounted: {
     weight: 1,

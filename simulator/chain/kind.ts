@@ -1,6 +1,7 @@
 /** Defines the chain as a kind of simulation: how to run one seed, how to sum up a batch, and how to print both. */
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'
+import { type SavedScript, variantOf } from './added-faults.ts'
 import { leftOut } from './coverage.ts'
 import { type ChainReport, runChain, type ChainOptions } from './run.ts'
 import { printStep } from './script.ts'
@@ -16,14 +17,25 @@ type Total = {
   readonly cpuMs: number
 }
 
-export const CHAIN: Kind<Range & ChainOptions, ChainReport, Total, Promise<ChainReport>> = {
+/** With `saved`, the numbers of a batch are those of variants of these scripts (added-faults.ts) instead of seeds. */
+type Job = ChainOptions & { readonly saved?: readonly SavedScript[] | undefined }
+
+async function run(job: Job, number: number, cpuMs: () => number): Promise<ChainReport> {
+  if (job.saved === undefined) return runChain(job, number, cpuMs)
+  const { name, script, seed } = variantOf(job.saved, number)
+  const report = await runChain({ ...job, script }, seed, cpuMs)
+  const variant = report.ok ? [] : [`# seed ${seed}, from ${name}`, ...script.map(printStep)]
+  return { ...report, seed: number, trace: [...report.trace, ...variant] }
+}
+
+export const CHAIN: Kind<Range & Job, ChainReport, Total, Promise<ChainReport>> = {
   name: 'chain',
-  run: runChain,
-  total: (_, reports) => ({
+  run,
+  total: ({ saved }, reports) => ({
     ok: reports.every(({ ok }) => ok),
     seeds: reports.length,
     failed: reports.flatMap(({ ok, seed }) => (ok ? [] : seed)).toSorted((a, b) => a - b),
-    leftOut: leftOut(new Set(reports.flatMap(({ reached }) => reached))),
+    leftOut: saved ? [] : leftOut(new Set(reports.flatMap(({ reached }) => reached))),
     commands: reports.reduce((sum, { counts }) => sum + counts.commands, 0),
     cpuMs: reports.reduce((sum, { cpuMs }) => sum + cpuMs, 0),
   }),

@@ -4,6 +4,7 @@ import test from 'ava'
 import { runBatch, runHere } from '../../simulator/batch.ts'
 import type { Finding } from '../../simulator/chain/chain.ts'
 import { EXCEPTIONS, leftOut, subjects } from '../../simulator/chain/coverage.ts'
+import { savedScript, variantCount, variantOf } from '../../simulator/chain/added-faults.ts'
 import { CHAIN, printFinding } from '../../simulator/chain/kind.ts'
 import { printStep, readScript, type Step } from '../../simulator/chain/script.ts'
 import { shrink } from '../../simulator/chain/shrink.ts'
@@ -40,13 +41,8 @@ longSerial('a seed repeats exactly', async (t) => {
 
 for (const file of readdirSync(SCRIPTS))
   longSerial(`a script that has found a fault holds: ${file}`, async (t) => {
-    const text = readFileSync(join(SCRIPTS, file), 'utf8')
-    // Some faults need the delays of the seed that has found them.
-    const seed = Number(/^# seed (\d+)/m.exec(text)?.[1] ?? 1)
-    t.deepEqual(
-      (await runHere(CHAIN, { ...JOB, script: readScript(text) }, seed)).findings.map(printFinding),
-      [],
-    )
+    const { script, seed } = savedScript(file, readFileSync(join(SCRIPTS, file), 'utf8'))
+    t.deepEqual((await runHere(CHAIN, { ...JOB, script }, seed)).findings.map(printFinding), [])
   })
 
 test('an operation or a key that takes no part is reported, and each exception names one that exists', (t) => {
@@ -73,4 +69,30 @@ test('a script shrinks to the steps and keys that break the rule', async (t) => 
 
 test('a line that is no step is named', (t) => {
   t.throws(() => readScript('# a comment\n\nvm start db'), { message: 'not a step of a script: vm start db' })
+})
+
+test('each step of a saved script is followed by a kill, a power cut and a recovery from a host that has missed it', (t) => {
+  const saved = [
+    savedScript('a', '# seed 7\n30 hill-1$ godwit vm stop db\n50 office-1$ godwit vm start hill/db'),
+  ]
+  const variants = Array.from({ length: variantCount(saved) }, (_, at) => variantOf(saved, at + 1))
+  t.true(variants.every(({ seed }) => seed === 7))
+  t.deepEqual(
+    variants
+      .map(({ script }) =>
+        script
+          .filter((step) => 'fault' in step)
+          .map(printStep)
+          .join(', '),
+      )
+      .toSorted(),
+    [
+      '29.999 hill-2! cable 2s, 32.000 hill-2! site-log-recovered 5s',
+      '32.000 hill-1! kill 1s',
+      '32.000 hill-1! power-cut 5s',
+      '49.999 hill-2! cable 2s, 52.000 hill-2! site-log-recovered 5s',
+      '52.000 hill-1! kill 1s',
+      '52.000 hill-1! power-cut 5s',
+    ],
+  )
 })

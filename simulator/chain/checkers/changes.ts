@@ -2,6 +2,7 @@
  * Checks that a command changes only the properties that it names, and that a value it has set stays until another
  * command changes it.
  */
+import { generationOf, isUnheard } from '../../../node/state/recovery.ts'
 import { type Aspects, aspectsOf } from '../aspects.ts'
 import type { Flag, Order, Orders } from '../orders.ts'
 import type { Shops, Vm } from '../shops.ts'
@@ -11,6 +12,9 @@ import type { Shops, Vm } from '../shops.ts'
  * takeover drops a pending disk change whose image only the lost host has.
  */
 const BY_TAKEOVER = /^(host|disks|volume )/
+
+/** The time that hosts get to report their records once all of them follow the same generation of a recovered log. */
+const REPORTS_MS = 20_000
 
 export class Changes {
   readonly #shops: Shops
@@ -22,6 +26,11 @@ export class Changes {
   readonly #wantedMs = new Map<string, number>()
   /** Moves whose source has accepted a start or stop while it tried to cancel them. */
   readonly #overtaken = new Set<string>()
+  /**
+   * For each site, the time until which its recovered log may lose commands or learn them late. Until then only
+   * applied.ts checks the site's VMs.
+   */
+  readonly #recoveringUntilMs = new Map<string, number>()
   #lookedMs = 0
 
   constructor(shops: Shops, orders: Orders, flag: Flag) {
@@ -31,7 +40,10 @@ export class Changes {
   }
 
   look(): void {
-    for (const vm of this.#shops.vms().values()) {
+    const vms = this.#shops.vms()
+    for (const site of this.#shops.recovered)
+      if (this.#isRecovering(site)) this.#recoveringUntilMs.set(site, this.#shops.world.nowMs + REPORTS_MS)
+    for (const vm of vms.values()) {
       const before = this.#last.get(vm.id)
       if (before?.vm === vm) continue
       const aspects = aspectsOf(vm)
@@ -53,7 +65,7 @@ export class Changes {
     for (const [id, { aspects, vm }] of this.#last) {
       if (this.#isExempt(vm) || this.#shops.stateOf(vm.site) === undefined) continue
       const isThere = this.#shops.vms().has(id)
-      if (!isThere && !this.#orders.mayDestroy(id, 'disk 0'))
+      if (!isThere && !this.#shops.recovered.has(vm.site) && !this.#orders.mayDestroy(id, 'disk 0'))
         this.#flag('unasked change', vm.address, 'it is in no log')
       for (const order of isThere ? this.#orders.about(id) : []) this.#checkSet(order, vm, aspects)
     }
@@ -83,7 +95,7 @@ export class Changes {
     if (order.end !== 'done' || order.isLasting === true || order.vms.size > 1) return
     // A recovery of the site's log may lose the command's change, and the VM may leave that site afterwards. So the
     // site at the time of the command decides.
-    if (this.#shops.recovered.has(order.vms.get(vm.id)?.site ?? '')) return
+    if (order.typedMs < (this.#recoveringUntilMs.get(order.vms.get(vm.id)?.site ?? '') ?? 0)) return
     const others = this.#orders.about(vm.id, order.typedMs).filter((other) => other !== order)
     for (const [key, value] of Object.entries(order.sets ?? {})) {
       if (this.#takenOver.has(vm.id) && BY_TAKEOVER.test(key)) continue
@@ -125,12 +137,22 @@ export class Changes {
   }
 
   #isExempt({ site, spec }: Vm): boolean {
-    return this.#shops.recovered.has(site) || isDrill(spec)
+    return this.#shops.world.nowMs < (this.#recoveringUntilMs.get(site) ?? 0) || isDrill(spec)
+  }
+
+  #isRecovering(site: string): boolean {
+    const state = this.#shops.stateOf(site) ?? {}
+    return this.#shops.cluster
+      .hostsOf(site)
+      .some(
+        ({ node, terms }) =>
+          node?.context.agreement.site.generation !== generationOf(state) || isUnheard(state, terms.id),
+      )
   }
 }
 
 /** Returns whether a VM is the temporary VM that a drill creates and deletes again. */
 export const isDrill = ({ name }: { readonly name: string }): boolean => name.includes('drill')
 
-const allows = ({ sets, touches }: Order, key: string, value: string): boolean =>
+export const allows = ({ sets, touches }: Order, key: string, value: string): boolean =>
   sets?.[key] === value || touches?.test(key) === true
