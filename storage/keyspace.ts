@@ -43,6 +43,10 @@ export const KEYSPACE = {
     prefix: 'job/',
     what: 'jobs of this peer: what was asked for while they run, and their end for a week',
   },
+  work: {
+    prefix: 'work/',
+    what: 'unfinished work: proposed restores and clones with their images, VMs of drills, and requested shutdowns',
+  },
   doubt: {
     prefix: 'doubt/',
     what: 'VMs whose grant came with a replaced folder, until their group confirms it',

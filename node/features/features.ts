@@ -35,7 +35,7 @@ export const FEATURES = {
     load: () => import('./backups/feature.ts'),
     answers: ['backup'],
     isUsed: ({ points, vms }) => vms.grants().some((grant) => points.ruleOf(grant).backups?.length),
-    resumes: ['backup-restore', 'drill', 'site-drill'],
+    resumes: ['backup-restore'],
   },
   balance: {
     load: () => import('./balance/feature.ts'),

@@ -19,6 +19,7 @@ import { SNAPSHOT_OFFERS } from './points/host/following.ts'
 import { KEPT_POINTS } from './points/host/kept-points.ts'
 import { VOLUME_CHORES } from './volumes/host-volumes.ts'
 import { DEVICE_RELEASE } from './vms/device-release.ts'
+import { WORK_COMPLETION } from './vms/work-completion.ts'
 import { UNKNOWN_VMS } from './moves/host/departures.ts'
 import { RESERVATION_EXPIRY } from './moves/host/reservations.ts'
 import { SITE_TIES } from './moves/host/site-ties.ts'
@@ -105,6 +106,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   DELETED_MOVES,
   UNRECORDED_ARRIVALS,
   INTERRUPTED_JOBS,
+  WORK_COMPLETION,
   REMOVED_HOSTS,
   FLEET_TRACING,
 ]

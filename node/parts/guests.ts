@@ -264,6 +264,7 @@ export class Guests {
         return { kind: 'point', name: point.name, images: [...images, ...neededImages] }
       }),
       ...this.volumes.references(),
+      ...this.vms.pendingWork.proposals().map(({ images }): Reference => ({ kind: 'use', images })),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
       ...this.vms
         .promises()

@@ -18,6 +18,7 @@ import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
 import { type LocalVm, named } from './local-vm.ts'
+import type { PendingWork } from './pending-work.ts'
 import type { Operation } from './plan.ts'
 import { changeDisks, type DiskChangePorts, fetchImages, renewDisks } from './disk-changes.ts'
 import { contentOf } from '../../protocols/points.ts'
@@ -30,10 +31,13 @@ export type ActionPorts = DiskChangePorts & {
   readonly secrets: Pick<HostSecrets, 'fill'>
   readonly drivers: Pick<Drivers, 'checkStart'>
   readonly grants: Grants
+  readonly pendingWork: PendingWork
   plan(local: LocalVm): Operation
   /** Returns the grant's pending disk update (`renewal`), or undefined once it has been applied to the disks. */
   renewalOf(local: LocalVm): Renewal | undefined
 }
+
+export type ShutdownPorts = Pick<ActionPorts, 'guests' | 'pendingWork'>
 
 type Action = (local: LocalVm, ports: ActionPorts) => Routine
 
@@ -54,7 +58,7 @@ function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: Actio
  * The timeout for a guest's shutdown. A guest that takes longer is reported as a failure, though it may still shut down
  * later.
  */
-export const POWER_OFF_MS = 60_000
+const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
 export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
@@ -62,7 +66,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   *'power-off'(local, ports) {
     const renewal = ports.renewalOf(local)
-    const ended = yield* attempt(waitFor((done) => powerOff(local, ports.guests, done, renewal?.graceMs)))
+    const ended = yield* attempt(waitFor((done) => powerOff(local, ports, done, renewal?.graceMs)))
     if (!ended.ok && (renewal || local.grant?.deleting)) yield* ACTIONS.kill(local, ports)
     else must(ended)
   },
@@ -117,20 +121,32 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
   },
 }
 
-export function powerOff(local: LocalVm, guests: Guests, done: Done<void>, graceMs = POWER_OFF_MS): void {
+export function powerOff(
+  local: LocalVm,
+  ports: ShutdownPorts,
+  done: Done<void>,
+  graceMs = POWER_OFF_MS,
+): void {
   local.isPoweringOff = true
-  guests.powerOff(local.vm, graceMs, guestEnded(local, done))
+  ports.pendingWork.beginShutdown(local.vm, () =>
+    ports.guests.powerOff(local.vm, graceMs, guestEnded(local, done)),
+  )
 }
 
 /** Ends the guest for an operator or a move. Reconciliation leaves the VM alone meanwhile. */
-export function endGuest(local: LocalVm, kind: 'kill' | 'power-off', guests: Guests, done: Done<void>): void {
+export function endGuest(
+  local: LocalVm,
+  kind: 'kill' | 'power-off',
+  ports: ShutdownPorts,
+  done: Done<void>,
+): void {
   const ended: Done<void> = (outcome) => {
     local.operation = undefined
     done(outcome)
   }
   local.operation = kind
-  if (kind === 'kill') guests.kill(local.vm, guestEnded(local, ended))
-  else powerOff(local, guests, ended)
+  if (kind === 'kill') ports.guests.kill(local.vm, guestEnded(local, ended))
+  else powerOff(local, ports, ended)
 }
 
 const guestEnded =
@@ -163,7 +179,7 @@ export function* guestStarted(local: LocalVm, ports: ActionPorts, machine: Machi
 
 export function guestBegan(
   local: LocalVm,
-  { deps, clock, grants }: ActionPorts,
+  { deps, clock, grants, pendingWork }: ActionPorts,
   machine: Machine,
   isWoken: boolean,
 ): void {
@@ -175,6 +191,7 @@ export function guestBegan(
     isPoweringOff: false,
     broughtAs: undefined,
   })
+  pendingWork.end({ kind: 'shutdown', vm: local.vm })
   grants.update(local)
 }
 

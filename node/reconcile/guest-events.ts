@@ -40,7 +40,7 @@ export function noteChange(local: LocalVm, machine: Machine, events: Events): bo
 export function noteExit(
   local: LocalVm,
   { detail, epoch, why }: Extract<MachineEvent, { kind: 'exited' }>,
-  host: { readonly isStarted: boolean; readonly isJustStarted: boolean; readonly isEnding: boolean },
+  host: { readonly isStarted: boolean; readonly isEnding: boolean },
   ports: Ports,
 ): boolean {
   const { machine, operation } = local
@@ -54,17 +54,8 @@ export function noteExit(
     ports.events.record('vm-ended', { ...named(local), why })
   // Before this peer has started it cannot tell why a guest has ended: only the replicated records show the end of a move.
   const isUnasked = operation === undefined && host.isStarted
-  // The peer's previous process may have asked for this shutdown, for a restart or an update. Only a move records such
-  // a request on disk.
-  const isInherited = host.isJustStarted && local.boot === undefined && local.moveNote === undefined
   // A guest that shuts itself down stays off, like a physical machine.
-  if (
-    why === 'shutdown' &&
-    isUnasked &&
-    !local.isPoweringOff &&
-    !isInherited &&
-    local.grant?.wanted === 'running'
-  )
+  if (why === 'shutdown' && isUnasked && !local.isPoweringOff && local.grant?.wanted === 'running')
     local.hasPoweredOff = true
   // A kill that this peer did not ask for is a failure too. It may come from the host's out-of-memory killer.
   if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {

@@ -23,7 +23,7 @@ import type { Dependencies } from './wanted-state.ts'
 /** A guest counts as running during the pause of its move, until the pause has lasted this long. */
 const LONG_PAUSE_MS = 1_000
 
-type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'userData'> & {
+type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'pendingWork' | 'secrets' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
   readonly runner: Runner
   readonly tasks: Tasks
@@ -99,7 +99,7 @@ export class MovingGuests {
   stop(vm: VmId, done: Done<void>): void {
     this.#whileFree(vm, done, (local) => {
       if (local.machine === undefined) return done(ok(undefined))
-      endGuest(local, 'power-off', this.#ports.guests, done)
+      endGuest(local, 'power-off', this.#ports, done)
     })
   }
 
@@ -271,7 +271,7 @@ export class MovingGuests {
     const local = this.#ports.local(vm)
     const isAlive = local.machine !== undefined && local.machine.state !== 'held'
     if (local.grant !== undefined || isAlive || local.operation !== undefined) return done()
-    endGuest(local, 'kill', this.#ports.guests, done)
+    endGuest(local, 'kill', this.#ports, done)
   }
 
   #whileFree<T, R>(vm: VmId, done: Done<T>, run: (local: LocalVm) => R): R | undefined {

@@ -6,8 +6,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import type { Guests } from '../drivers/guests.ts'
-import { endGuest, powerOff } from './actions.ts'
+import { endGuest, powerOff, type ShutdownPorts } from './actions.ts'
 import type { LocalVm } from './local-vm.ts'
 import { stopOrder } from './stop-order.ts'
 import { all, orAfter, until } from '../base/tasks.ts'
@@ -15,9 +14,8 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { Plugs } from '../vm/plugging.ts'
 import type { Dependencies } from './wanted-state.ts'
 
-type Ports = {
+type Ports = ShutdownPorts & {
   readonly clock: Clock
-  readonly guests: Guests
   readonly drivers: Pick<Drivers, 'of'>
   /** The VMs of this host. */
   readonly vms: () => readonly LocalVm[]
@@ -88,7 +86,7 @@ export class Power {
     // A kill need not wait for a shutdown in progress, because that operation ends with the guest.
     if (kill && found.operation === 'power-off') return this.#ports.guests.kill(vm, done)
     this.#whileFree(vm, 'restarted', done, (local) =>
-      endGuest(local, kill ? 'kill' : 'power-off', this.#ports.guests, (outcome) => {
+      endGuest(local, kill ? 'kill' : 'power-off', this.#ports, (outcome) => {
         done(outcome)
         this.#ports.reconcile()
       }),
@@ -115,7 +113,7 @@ export class Power {
           if (outcome.ok) running.delete(local)
           if (!group.some((each) => running.has(each))) next()
         }
-        powerOff(local, guests, ended, leftMs())
+        powerOff(local, this.#ports, ended, leftMs())
       }
     }
     const finish = (): void => {

@@ -10,6 +10,7 @@
  *     actions.ts        performs the operation; grants.ts keeps the records on disk
  *     steps.ts          the deadline of each step; guest-search.ts has that of the initial search for guests
  *     guest-events.ts   a driver's reports about a guest; vm-view.ts has this host's report about a VM
+ *     pending-work.ts   the records of unfinished work, such as a requested shutdown
  *     moving-guests.ts  the operations of moves on guests
  */
 import type { Clock } from '../../protocols/clock.ts'
@@ -27,15 +28,7 @@ import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
 import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import {
-  type ActionPorts,
-  ACTIONS,
-  guestBegan,
-  guestStarted,
-  makeDisks,
-  POWER_OFF_MS,
-  prepareCopy,
-} from './actions.ts'
+import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks, prepareCopy } from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
@@ -49,6 +42,7 @@ import {
   storedSpecOf,
 } from './local-vm.ts'
 import { MovingGuests } from './moving-guests.ts'
+import { PendingWork } from './pending-work.ts'
 import { plan, type Operation, publicName } from './plan.ts'
 import { Power } from './power.ts'
 import { type StepName, Steps } from './steps.ts'
@@ -79,6 +73,7 @@ const WISH_MS = 10_000
 export class Vms {
   readonly power: Power
   readonly moving: MovingGuests
+  readonly pendingWork: PendingWork
   readonly #deps: Dependencies
   readonly #ports: Ports & Pick<ActionPorts, 'disks' | 'guests'>
   readonly #tasks: Tasks
@@ -90,7 +85,6 @@ export class Vms {
   readonly #actionPorts: ActionPorts
   readonly #vms = new Map<VmId, LocalVm>()
   #isStarted = false
-  #startedMs = 0
 
   constructor(deps: Dependencies, given: Ports) {
     const { drivers } = given
@@ -101,8 +95,10 @@ export class Vms {
       (vm, name, outcome) => this.#returned(this.#local(vm), name, outcome),
       (vm) => given.drivers.workOn(vm),
     )
+    this.pendingWork = new PendingWork(given)
     const ports = {
       ...given,
+      pendingWork: this.pendingWork,
       guests: steps.timed('guests', drivers.guests),
       disks: steps.timed('disks', drivers.disks),
       userData: steps.timed('userData', given.userData),
@@ -137,6 +133,7 @@ export class Vms {
     this.power = new Power({
       clock: ports.clock,
       guests: ports.guests,
+      pendingWork: this.pendingWork,
       drivers,
       vms: () => [...this.#vms.values()],
       busyWith: (local) => this.#busyWith(local),
@@ -159,6 +156,8 @@ export class Vms {
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))
+    for (const work of this.pendingWork.released())
+      if (work.kind === 'shutdown') this.#local(work.vm).isPoweringOff = true
     drivers.follow(this.#vms, storedSpecOf, (vm) => {
       const grant = this.grantOf(vm)
       return grant?.deleting === true || deps.endedUnder(vm) !== undefined ? undefined : grant
@@ -173,7 +172,6 @@ export class Vms {
   start(started: () => void, done: () => void): void {
     this.find(done, () => {
       this.#isStarted = true
-      this.#startedMs = this.#ports.clock.nowMs()
       this.reconcile()
       this.#tasks.every(RECONCILE_MS, () => this.reconcile())
       started()
@@ -677,8 +675,7 @@ export class Vms {
     }
     if (event.kind !== 'exited') return
     const local = this.#vms.get(event.vm)
-    const isJustStarted = this.#ports.clock.nowMs() < this.#startedMs + POWER_OFF_MS
-    const host = { isStarted: this.#isStarted, isJustStarted, isEnding: this.power.isHostEnding }
+    const host = { isStarted: this.#isStarted, isEnding: this.power.isHostEnding }
     if (local === undefined || !noteExit(local, event, host, { clock, events })) return
     this.#deps.changed()
     this.reconcile()

@@ -21,12 +21,13 @@ import { PROJECT_COPY } from './site-commands/projects.ts'
 import { FLEET_ENTRIES } from './site-commands/fleets.ts'
 import { bringingVolumes, VOLUME_COMMANDS } from './site-commands/volumes.ts'
 import { STEPS, TRANSITION } from './site-commands/transitions.ts'
+import { withdrawable, WITHDRAWALS } from './site-commands/withdrawals.ts'
 
 const rows = {
   ...HOSTS,
   ...IMAGES,
   ...VMS,
-  'vm-create': queueable(bringingVolumes(VMS['vm-create'], 'point')),
+  'vm-create': queueable(withdrawable(bringingVolumes(VMS['vm-create'], 'point'))),
   'vm-want': queueable(VMS['vm-want']),
   'vm-spec': queueable(VMS['vm-spec']),
   'vm-delete': queueable(VMS['vm-delete']),
@@ -44,6 +45,7 @@ const rows = {
   ...VOLUME_COMMANDS,
   ...STEPS,
   ...TRANSITION,
+  ...WITHDRAWALS,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

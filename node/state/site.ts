@@ -19,6 +19,7 @@ import {
   POINTS,
   RUNTIMES,
   SITE_RIGHTS,
+  OWNED_FACTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -35,6 +36,7 @@ import {
   VOLUME_RECORDS_MAX,
   DEVICE_TEXT_MAX,
   HOST_DEVICES_MAX,
+  WITHDRAWALS_KEPT,
 } from '../../protocols/limits.ts'
 import {
   boolean,
@@ -223,6 +225,8 @@ const stateShape = record({
   pool: since(NETWORKS, optional(pool)),
   fleets: since(FLEETS, optional(siteFleets)),
   volumes: since(RUNTIMES, optional(list(volumeRecord, VOLUME_RECORDS_MAX))),
+  /** The ids of the origins that their proposers have withdrawn, the oldest first (site-commands/withdrawals.ts). */
+  withdrawn: since(OWNED_FACTS, optional(list(ulid, WITHDRAWALS_KEPT))),
 })
 
 export type SiteVm = Of<typeof vmShape>

@@ -3,20 +3,17 @@
  *
  *   read all of it from the repository ─▶ start it as a VM without a network ─▶ run its check ─▶ delete that VM ─▶ store the result
  *
- * The test VM's name is derived from the job's id, so that the VM can be deleted even after a restart of this peer
- * (`endInterruptedDrill`).
+ * The test VM has a record of pending work, so it is deleted even if it is created late or this peer restarts.
  */
 import { describeFailure } from '../../../protocols/errors.ts'
 import { must, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
-import { attempt, type Routine, sleep, spawn } from '../../base/routine.ts'
+import { attempt, poll, type Routine, sleep } from '../../base/routine.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { ask, askHere } from '../../toolkit/ask.ts'
-import type { Interrupted } from '../../toolkit/jobs/jobs.ts'
-import { endInterrupted, type Job, type JobResult } from '../../toolkit/jobs/runner.ts'
-import { catchUp } from '../../toolkit/logs.ts'
+import { ask } from '../../toolkit/ask.ts'
+import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { createFrom } from '../points/copy.ts'
-import { describePoint } from '../points/point-jobs.ts'
+import { describePoint, releaseProposals } from '../points/point-jobs.ts'
 import { showVm } from '../vms/list.ts'
 import { readBackup, startVmJob, whyNotRestored } from './backup-jobs.ts'
 import { repositoryAt } from './repository.ts'
@@ -29,17 +26,10 @@ const CHECK_MS = 10 * 60_000
 /** The time for which a guest without a check must keep running to pass the drill. */
 const RUN_MS = 20_000
 const AGAIN_MS = 2_000
-/**
- * The retry interval and time limit for deleting a drill's VMs. They give the site time to regain disk space or a
- * majority.
- */
-const CLEAN_UP = { everyMs: 10_000, forMs: 86_400_000 }
-
-/**
- * The number of checks for a drill's VM that appears late. A slow leader may create the VM after the drill has stopped
- * waiting for it.
- */
-const LATE_LOOKS = 12
+/** How long a drill waits for the deletion of its VMs. The site may have to regain disk space or a majority first. */
+const CLEAN_UP_MS = 86_400_000
+/** How long a cancelled drill waits for that deletion. A guest that ignores its power button is killed after a minute. */
+const CANCELLED_MS = 90_000
 
 type Order = { readonly path: string; readonly check?: string | undefined }
 
@@ -77,7 +67,7 @@ function* testBackup(context: Context, job: Job, place: string, backup: Backup, 
   let deleted: Outcome<void>
   try {
     const as = drillName({ id: job.id, subject: point.name })
-    const { id } = yield* createFrom(context, job, point, { as, isolated: true, start: true })
+    const { id } = yield* createFrom(context, job, point, { as, isDrill: true, isolated: true, start: true })
     yield* watchDrillVm(context, job, { id, name: point.name }, checks)
   } finally {
     // A failed deletion must not hide why the drill has failed.
@@ -89,60 +79,15 @@ function* testBackup(context: Context, job: Job, place: string, backup: Backup, 
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
-/**
- * Deletes a drill's VMs, with retries, because the cause of a failed drill often fails the deletion too. The job lasts
- * until the VMs are gone, because nothing else would delete them. A cancelled job ends at once, and the retries
- * continue in the background.
- */
+/** Has a drill's VMs deleted, and waits for that. The deletion continues if the job stops waiting. */
 export function* cleanUpDrill(context: Context, job: Job): Routine {
-  const { clock } = context.ports
-  const endMs = clock.nowMs() + CLEAN_UP.forMs
-  for (;;) {
-    const deleted = yield* attempt(deleteDrillVms(context, job.id))
-    if (deleted.ok && deleted.value === 0) yield* spawn(deleteLateVms(context, job.id))
-    if (deleted.ok) return
-    if (job.signal.aborted) yield* spawn(keepDeleting(context, job.id, endMs))
-    if (job.signal.aborted || clock.nowMs() >= endMs) refuse(deleted.failure)
-    job.phase('cleaning up')
-    yield* sleep(CLEAN_UP.everyMs)
-  }
-}
-
-function* keepDeleting(context: Context, id: string, endMs: number): Routine {
-  while (context.ports.clock.nowMs() < endMs) {
-    yield* sleep(CLEAN_UP.everyMs)
-    if ((yield* attempt(deleteDrillVms(context, id))).ok) return
-  }
-}
-
-/** The full names of the VMs of the drill with this job id, as this peer's copy of the site's log has them. */
-function drillVms({ agreement, config }: Context, id: string): string[] {
-  return Object.values(agreement.site.state.vms)
-    .filter(({ name }) => name.endsWith(drillName({ id, subject: '' })))
-    .map(({ name }) => `${config.identity.siteName}/${name}`)
-}
-
-function* deleteLateVms(context: Context, id: string): Routine {
-  for (let looks = 0; looks < LATE_LOOKS; looks++) {
-    yield* sleep(CLEAN_UP.everyMs)
-    if (drillVms(context, id).length > 0)
-      return yield* keepDeleting(context, id, context.ports.clock.nowMs() + CLEAN_UP.forMs)
-  }
-}
-
-/** Deletes all VMs of the drill with this job id, and returns their number. */
-function* deleteDrillVms(context: Context, id: string): Routine<number> {
-  yield* catchUp(context, 'site')
-  const names = drillVms(context, id)
-  // A creation that has failed for lack of a majority may still be committed.
-  const { commit, lastIndex } = context.agreement.site.status()
-  if (names.length === 0 && commit < lastIndex)
-    refuse({ code: 'BUSY', vm: 'the log of the site', by: 'a change that is not committed yet' })
-  for (const name of names) {
-    const deleted = yield* attempt(askHere(context, 'vm.delete', { name, force: false }))
-    if (!deleted.ok && deleted.failure.code !== 'NOT_FOUND') refuse(deleted.failure)
-  }
-  return names.length
+  const isDone = (): boolean => context.vms.pendingWork.proposals().every(({ origin }) => origin !== job.id)
+  releaseProposals(context, job.id)
+  job.phase('cleaning up')
+  if (yield* poll(CANCELLED_MS, isDone)) return
+  yield* poll(CLEAN_UP_MS, () => isDone() || job.signal.aborted, AGAIN_MS)
+  job.endIfCancelled('the drill')
+  if (!isDone()) refuse({ code: 'TIMEOUT', what: "the deletion of the drill's VMs", afterMs: CLEAN_UP_MS })
 }
 
 export function passedText(checks: readonly string[]): string {
@@ -175,9 +120,4 @@ export function* watchDrillVm(
     } else if (tookMs >= RUN_MS) return
     yield* sleep(AGAIN_MS)
   }
-}
-
-export function* endInterruptedDrill(context: Context, job: Interrupted): Routine {
-  yield* deleteDrillVms(context, job.view.id)
-  endInterrupted(context, job)
 }

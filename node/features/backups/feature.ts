@@ -5,7 +5,7 @@
  */
 import type { Feature } from '../../toolkit/feature.ts'
 import { BACKUP_CREATION } from './create.ts'
-import { BACKUP_DRILL, endInterruptedDrill } from './drill.ts'
+import { BACKUP_DRILL } from './drill.ts'
 import { BACKUP_RESTORE, resumeRestore } from './restore.ts'
 import { BACKUP_REVIVAL } from './revival.ts'
 import { BACKUP_REQUESTS, BACKUP_SCHEDULE, SCHEDULED_BACKUPS } from './schedule.ts'
@@ -22,9 +22,5 @@ export const FEATURE = {
     ...BACKUP_UPKEEP,
   },
   loops: [BACKUP_REQUESTS, SCHEDULED_BACKUPS],
-  interruptedJobs: {
-    'backup-restore': resumeRestore,
-    drill: endInterruptedDrill,
-    'site-drill': endInterruptedDrill,
-  },
+  interruptedJobs: { 'backup-restore': resumeRestore },
 } satisfies Feature<Context>

@@ -85,7 +85,7 @@ function* takeOver(context: Context, job: Job, point: Point): Routine<JobResult>
   const origin = { ...originOf(job.id, point), ...(agreement.site.level >= PAIRS && { takeover }) }
   const terms = { vm: id, epoch, host: config.identity.peer, origin }
   job.phase('starting')
-  yield* proposePoint(context, point, { kind: 'vm-failover', ...terms })
+  yield* proposePoint(context, job, point, { kind: 'vm-failover', ...terms })
   ports.events.record('vm-taken-over', { vm: id, name, from, point: point.id, job: job.id })
   return { ...describePoint(point), ...(yield* untilTaken(context, vm, job.id)) }
 }

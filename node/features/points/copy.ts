@@ -20,7 +20,14 @@ import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { withWake } from '../placement/sleep-placement.ts'
 import { showVm } from '../vms/list.ts'
 import { findPoint } from './catalog.ts'
-import { captureSoon, describePoint, fetchPoint, notStarted, untilStarted } from './point-jobs.ts'
+import {
+  captureSoon,
+  describePoint,
+  fetchPoint,
+  notStarted,
+  recordProposal,
+  untilStarted,
+} from './point-jobs.ts'
 import { originOf } from './restore.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -48,6 +55,8 @@ type NewVm = Pick<Params<'vm.copy'>, 'as' | 'isolated' | 'start'> & {
   readonly host?: string
   /** Whether the new VM is a twin, which has the same machine identity as the point's VM. */
   readonly isTwin?: boolean
+  /** Whether the VM belongs to a drill, and is deleted when the job has released it or has ended. */
+  readonly isDrill?: boolean
   readonly replaces?: string
 }
 
@@ -85,7 +94,7 @@ export function* createFrom(
   context: Context,
   job: Job,
   point: Point,
-  { as, host, isolated, isTwin = false, start, replaces }: NewVm,
+  { as, host, isDrill, isolated, isTwin = false, start, replaces }: NewVm,
   spec = copiedSpec(specOf(point), as, isolated),
 ): Routine<JobResult & { id: string; on: string }> {
   job.endIfCancelled(`the copy of ${point.name}`)
@@ -99,6 +108,7 @@ export function* createFrom(
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }
   job.phase('starting')
+  yield* recordProposal(context, job, isDrill ? 'drill' : 'disks', as, point)
   const { id } = yield* withWake(context, function* () {
     if (isTwin) {
       const twin = yield* attempt(askHere(context, 'vm.create-from', { ...terms, twinOf: point.vm }))

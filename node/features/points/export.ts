@@ -24,7 +24,14 @@ import { reachableHosts } from '../placement/reachable-hosts.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { findPoint, otherHolders, readPoint } from './catalog.ts'
 import { readBytes, storeBytes } from './host/attachments.ts'
-import { captureSoon, describePoint, pullImages, resolvePoint, usePoint } from './point-jobs.ts'
+import {
+  captureSoon,
+  describePoint,
+  pullImages,
+  releaseProposals,
+  resolvePoint,
+  usePoint,
+} from './point-jobs.ts'
 import type { Handlers } from './context.ts'
 
 /**
@@ -94,7 +101,18 @@ export const VM_EXPORT = {
       ...(variables && { variables }),
     }
     const host = config.identity.peer
-    return yield* askHere(context, 'vm.create-from', { spec, disks, origin, host, start: params.start })
+    const images = contentOf(disks, origin).map(({ image }) => image)
+    try {
+      yield* context.vms.pendingWork.beginProposal({
+        kind: 'disks',
+        origin: origin.id,
+        name: written.name,
+        images,
+      })
+      return yield* askHere(context, 'vm.create-from', { spec, disks, origin, host, start: params.start })
+    } finally {
+      releaseProposals(context, origin.id)
+    }
   },
 } satisfies Handlers
 

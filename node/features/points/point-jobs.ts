@@ -2,24 +2,25 @@
  * Provides the steps that the jobs on recovery points share: capturing a point, downloading it, and waiting for a VM to
  * start.
  */
-import type { DiskState } from '../../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { type DiskWork, hasAdvanced } from '../../../protocols/disk-work.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Done, failed, must, ok, refuse } from '../../../protocols/outcome.ts'
-import { contentOf, type Point } from '../../../protocols/points.ts'
+import { attachedTo, contentOf, type Point } from '../../../protocols/points.ts'
 import { attempt, cancellable, every, poll, type Routine, sleep } from '../../base/routine.ts'
+import type { Proposal } from '../../reconcile/pending-work.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { SETTLE_MS } from '../../toolkit/forwarding.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
-import { catchUp } from '../../toolkit/logs.ts'
 import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { isContainer } from '../../vm/runtimes.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
 import { isFull } from '../images/store/quota.ts'
 import { showVm } from '../vms/list.ts'
+import { WORK_COMPLETION } from '../vms/work-completion.ts'
 import { damagedPoint, type Found, otherHolders, readPoint } from './catalog.ts'
 import type { Order } from './host/capturer.ts'
 import { imagesToFetch } from './host/delta-chains.ts'
@@ -27,8 +28,6 @@ import { imagesIn } from './host/holdings.ts'
 import type { ResolvedPoint } from './host/resolver.ts'
 import type { Context } from './context.ts'
 
-/** The pause between two checks of whether the site's log has a leader again. */
-const UNDECIDED_MS = 60_000
 /**
  * The longest wait for busy disks while the work that holds them makes no progress. A start, a shutdown or the cutover
  * of a move takes less.
@@ -180,22 +179,32 @@ export function* pullImages(context: Context, job: Job, images: DiskState, holde
   )
 }
 
-/**
- * Protects the images of a point from deletion until the job ends. If the job leaves an entry that may still be committed, they stay until
- * the site's log has decided: a VM would otherwise be restored from a snapshot that was deleted meanwhile.
- */
+/** Protects the images of a point from deletion until the job ends. */
 export function usePoint(context: Context, job: Job, point: Point): void {
   const use = context.retention.use(...imagesIn(point))
-  job.atEnd(function* (outcome) {
-    using _use = use
-    if (outcome.ok || !mayBeCommitted(outcome.failure)) return
-    do yield* sleep(UNDECIDED_MS)
-    while (!(yield* attempt(catchUp(context, 'site'))).ok)
-  })
+  job.atEnd(() => use.release())
 }
 
-const mayBeCommitted = (failure: Failure): boolean =>
-  failure.code === 'OUTCOME_UNKNOWN' || ('pending' in failure && failure.pending)
+/**
+ * Records that the job is about to propose a point's disks for the VM `name`. The entry may be committed after the job
+ * or this process has ended, and the point may be deleted meanwhile, so the record keeps the images.
+ */
+export function* recordProposal(
+  context: Context,
+  job: Job,
+  kind: Proposal['kind'],
+  name: string,
+  point: Point,
+): Routine {
+  const images = imagesOf(contentOf(point.disks, attachedTo(point)))
+  job.atEnd(() => releaseProposals(context, job.id))
+  yield* context.vms.pendingWork.beginProposal({ kind, origin: job.id, name, images })
+}
+
+export function releaseProposals({ loops, vms }: Context, origin: string): void {
+  vms.pendingWork.release(origin)
+  loops.wake(WORK_COMPLETION.name)
+}
 
 /**
  * Runs a step of a job for which something outside the job waits. `listener` gets the step's outcome, even if a bug

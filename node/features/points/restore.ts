@@ -31,7 +31,14 @@ import { unknownFolderFailure } from '../../vm/disks-folder.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import { whyNotResumed } from '../moves/host/live-checks.ts'
 import { findPoint } from './catalog.ts'
-import { deletedSince, describePoint, fetchPoint, notStarted, whyUnsupported } from './point-jobs.ts'
+import {
+  deletedSince,
+  describePoint,
+  fetchPoint,
+  notStarted,
+  recordProposal,
+  whyUnsupported,
+} from './point-jobs.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
@@ -57,7 +64,7 @@ function* restore(context: Context, job: Job, point: Point): Routine<JobResult> 
   const { epoch, id: vm, name } = restorableVm(context, point)
   const origin = { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) }
   job.phase('starting')
-  yield* proposePoint(context, point, { kind: 'vm-restore', vm, epoch, origin })
+  yield* proposePoint(context, job, point, { kind: 'vm-restore', vm, epoch, origin })
   context.vms.resetFailures(vm)
   context.ports.events.record('vm-restored', { vm, name, point: point.snapshot ?? point.id, job: job.id })
   const result = yield* poll(FINISH_MS, () => resultOf(context, job, point, epoch))
@@ -119,11 +126,12 @@ type PointStep = { vm: VmId; epoch: Epoch; origin: Origin } & (
  * Commits the entry that gives a VM the disks and hardware of a point. If the VM's spec changes meanwhile, the entry is
  * rebuilt, so that neither change is lost.
  */
-export function* proposePoint(context: Context, point: Point, step: PointStep): Routine {
+export function* proposePoint(context: Context, job: Job, point: Point, step: PointStep): Routine {
   const { agreement } = context
   const { disks, name, revision } = point
   const folder = context.ports.drivers.disks.unknownFolder?.()
   if (folder !== undefined) refuse(unknownFolderFailure(folder))
+  yield* recordProposal(context, job, 'disks', name, point)
   yield* retryOutdated(function* () {
     const read = agreement.site.state.vms[step.vm] ?? refuse({ code: 'NOT_FOUND', what: 'vm', name })
     const spec = writeSpec(restoredSpec(specOf(read), specOf(point)))

@@ -27,10 +27,11 @@ import { MOVES } from './moves.ts'
 import { PAIR_COMMANDS } from './failover.ts'
 import { POINT_COMMANDS } from './points.ts'
 import { bringingVolumes, withFreeVolumeNames } from './volumes.ts'
+import { withdrawable } from './withdrawals.ts'
 
 export const STEPS = {
-  'vm-restore': bringingVolumes(POINT_COMMANDS['vm-restore'], 'point'),
-  'vm-failover': bringingVolumes(POINT_COMMANDS['vm-failover'], 'point'),
+  'vm-restore': withdrawable(bringingVolumes(POINT_COMMANDS['vm-restore'], 'point')),
+  'vm-failover': withdrawable(bringingVolumes(POINT_COMMANDS['vm-failover'], 'point')),
   'pair-take': PAIR_COMMANDS['pair-take'],
   'vm-take': MOVES['vm-take'],
   'vm-left': MOVES['vm-left'],

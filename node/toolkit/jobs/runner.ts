@@ -3,7 +3,7 @@
  * because they have their own state machines.
  */
 import { newUlid } from '../../../protocols/ids.ts'
-import { type Outcome, refuse } from '../../../protocols/outcome.ts'
+import { refuse } from '../../../protocols/outcome.ts'
 import { type Routine, routineOf, Runner, suspend } from '../../base/routine.ts'
 import { JOB_KINDS, type JobKind } from '../../rpc/job-kinds.ts'
 import type { JobView } from '../../rpc/views.ts'
@@ -11,9 +11,6 @@ import type { Context } from '../context.ts'
 import { endOf, type Figures, type Interrupted } from './jobs.ts'
 
 export type JobResult = JobView['result']
-
-/** A cleanup function of a job. It may return a routine, which runs after the job has ended. */
-type Release = (outcome: Outcome<JobResult>) => unknown
 
 export type Job = {
   readonly id: string
@@ -29,7 +26,7 @@ export type Job = {
    * Registers the release of a resource that later steps still need, such as a reference to an image. `release` is
    * called however the job ends.
    */
-  readonly atEnd: (release: Release) => void
+  readonly atEnd: (release: () => void) => void
   readonly phase: (phase: string) => void
   readonly progress: (figures: Figures) => void
   /** Gets the name of the site whose budget the job waits for, and an empty text when it continues. */
@@ -77,7 +74,7 @@ function begin(
   { kind, subject }: JobDescription,
 ): (work: Work) => void {
   const cancellation = new AbortController()
-  const releases: Release[] = []
+  const releases: (() => void)[] = []
   const job: Job = {
     id,
     signal: cancellation.signal,
@@ -101,6 +98,6 @@ function begin(
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
       else jobs.end(id, outcome.failure)
       // Each release runs as its own routine, so that a bug in one neither ends the peer nor skips the other releases.
-      for (const release of releases) runner.run(routineOf(release, outcome))
+      for (const release of releases) runner.run(routineOf(release))
     })
 }

@@ -3,7 +3,7 @@
  *
  *   start a clone of each VM without a network, in order ─▶ run its checks ─▶ delete all clones
  *
- * The clones run at the same time, as after a real recovery. Their names end with the job's id, so that they are also
+ * The clones run at the same time, as after a real recovery. Each has a record of pending work, so it is also
  * deleted after a restart of this peer.
  */
 import { ulidOfVm } from '../../../../protocols/ids.ts'
@@ -27,7 +27,7 @@ export function* drillSite(context: Context, job: Job, plan: Plan): Routine<JobR
     const { point, vm } = step
     // A long name is replaced by the VM's id, because `drillName` truncates names and two of them may begin alike.
     const as = drillName({ id: job.id, subject: vm.as.length > 32 ? ulidOfVm(vm.id).toLowerCase() : vm.as })
-    const clone = { as, isolated: true, start: true, host: vm.toId }
+    const clone = { as, isDrill: true, isolated: true, start: true, host: vm.toId }
     const created = yield* attempt(createFrom(context, job, point, clone))
     if (created.ok) checking.push(yield* spawn(checkClone(context, job, report, step, created.value.id)))
     else report.add(vm, created)

@@ -9,7 +9,7 @@
  *   fleet   a revision of a fleet, and its images
  *   volume  a free volume that this host keeps
  *   pin     an operator has pinned the image
- *   use     a job reads or downloads the image, or it is published
+ *   use     a job reads or downloads the image, an undecided proposal names it, or it is published
  *
  * A name in the site's catalog is no reference: a peer may delete an image that others hold. But some images must not
  * vanish from the mesh. Their last complete copy is never deleted (`mustSurvive`, remote-copies.ts).

@@ -1,7 +1,9 @@
-import test from 'ava'
+import test, { type ExecutionContext } from 'ava'
+import { OWNED_FACTS } from '../../../../protocols/features.ts'
 import { Mesh } from '../../mesh.ts'
 
-test("a drill's VM is deleted when the leader creates it after the drill has failed", (t) => {
+/** Runs a drill that fails, because the leader proposes its VM ten minutes late. The drill's peer then restarts. */
+function lateDrill(t: ExecutionContext, level: number) {
   const mesh = new Mesh([{ name: 'aa', peers: 2 }])
   const ended = (method: string): string | undefined => {
     const { job } = mesh.value<{ job: string }>('aa-2', method, { name: 'web', path: '/nas' })
@@ -14,9 +16,26 @@ test("a drill's VM is deleted when the leader creates it after the drill has fai
   const { agreement } = mesh.context('aa-1')
   const propose = agreement.proposeSite.bind(agreement)
   agreement.proposeSite = (command, done) =>
-    void mesh.world.after(command.kind === 'vm-create' ? 30_000 : 0, () => propose(command, done))
+    void mesh.world.after(command.kind === 'vm-create' ? 600_000 : 0, () => propose(command, done))
   const count = (): number => Object.keys(agreement.site.state.vms).length
+  Object.defineProperty(mesh.context('aa-2').agreement.site, 'level', { value: level })
   t.is(ended('backup.drill'), 'failed')
-  mesh.until('its VM is created', () => count() === 2)
+  t.deepEqual(mesh.context('aa-2').vms.pendingWork.proposals(), [])
+  mesh.host('aa-2').kill()
+  mesh.host('aa-2').start()
+  return { mesh, count, site: agreement.site }
+}
+
+test('the log refuses the VM of a drill that has failed, however late it is proposed', (t) => {
+  const { count, mesh, site } = lateDrill(t, OWNED_FACTS)
+  mesh.run(700_000)
+  t.is(count(), 1)
+  t.is(site.state.tombstones, undefined)
+})
+
+test("beside older peers, a drill's VM is deleted when the leader creates it late", (t) => {
+  const { count, mesh } = lateDrill(t, OWNED_FACTS - 1)
+  mesh.run(500_000)
+  mesh.until('its VM is created', () => count() === 2, 100_000)
   mesh.until('its VM is deleted', () => count() === 1, 40_000)
 })

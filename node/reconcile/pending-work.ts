@@ -1,0 +1,104 @@
+/**
+ * Stores the work that this peer has begun and whose end a log or a guest decides, so that the work outlives the
+ * peer's process. node/features/vms/work-completion.ts has the loop that ends the records.
+ *
+ *   begin ─▶ held by its job ── the job ends, or the peer restarts ──▶ released ── decided ──▶ end
+ *
+ * Invariants: a proposal is sent only after its record is synced. Ending a record twice is harmless, so a deletion
+ * need not reach the disk.
+ */
+import type { Clock } from '../../protocols/clock.ts'
+import { codec } from '../../protocols/codec.ts'
+import { imageId, name, ulid, vmId, type VmId } from '../../protocols/ids.ts'
+import { DISKS_MAX } from '../../protocols/limits.ts'
+import { type Done, must } from '../../protocols/outcome.ts'
+import { list, type Of, record, tagged } from '../../protocols/shape.ts'
+import { hasSum, withSum } from '../../storage/checksums.ts'
+import { key } from '../../storage/keyspace.ts'
+import type { Store } from '../../storage/store.ts'
+import { attempt, type Routine, waitFor } from '../base/routine.ts'
+import { orAfter } from '../base/tasks.ts'
+
+/** The longest time for which a slow disk may delay the shutdown of a guest. */
+const WRITE_MS = 1_000
+
+/** `images` are the VM's disks, and its UEFI variables, user data and memory. They stay until the record ends. */
+const proposal = record({ origin: ulid, name, images: list(imageId, DISKS_MAX + 3) })
+const workShape = tagged({
+  /** A log entry may give the VM `name` the disks of a recovery point or of an import. */
+  disks: proposal,
+  /** A log entry may create the VM `name` for a drill. That VM has to be deleted again. */
+  drill: proposal,
+  /** This host has asked a guest to shut down, so the guest's end is not its own decision. */
+  shutdown: record({ vm: vmId }),
+})
+const workRecord = codec('pending work', workShape)
+export type Work = Of<typeof workShape>
+export type Proposal = Exclude<Work, { kind: 'shutdown' }>
+
+export const keyOf = (work: Work): string =>
+  work.kind === 'shutdown' ? key('work', work.vm) : key('work', work.origin, work.name)
+
+type Ports = { readonly clock: Clock; readonly store: Store }
+
+export class PendingWork {
+  readonly #ports: Ports
+  readonly #records = new Map<string, Work>()
+  /** The origins whose jobs still run in this process. */
+  readonly #held = new Set<string>()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    for (const [at, value] of ports.store.recovered(key('work')))
+      if (hasSum(at, value)) this.#records.set(at, workRecord.decode(value))
+  }
+
+  proposals(): Proposal[] {
+    return [...this.#records.values()].filter((work) => work.kind !== 'shutdown')
+  }
+
+  released(): Work[] {
+    return [...this.#records.values()].filter(
+      (work) => work.kind === 'shutdown' || !this.#held.has(work.origin),
+    )
+  }
+
+  /**
+   * Records a proposal that is about to be sent. The caller must call `release`, also after a failure.
+   * @throws GodwitError DISK_FULL or IO, in which case the proposal must not be sent.
+   */
+  *beginProposal(work: Proposal): Routine {
+    this.#held.add(work.origin)
+    const written = yield* attempt(waitFor<void>((done) => this.#write(work, true, done)))
+    if (!written.ok) this.end(work)
+    must(written)
+  }
+
+  /**
+   * Records a shutdown, and calls `proceed` even if the disk is full or hangs, because a guest can always be stopped.
+   * The write is not synced, since a power cut ends the guest too.
+   */
+  beginShutdown(vm: VmId, proceed: () => void): void {
+    this.#write({ kind: 'shutdown', vm }, false, orAfter(this.#ports.clock, WRITE_MS, proceed, proceed))
+  }
+
+  /** Leaves the proposals with this origin to the loop. The caller proposes nothing with that origin afterwards. */
+  release(origin: string): void {
+    this.#held.delete(origin)
+  }
+
+  end(work: Work): void {
+    const at = keyOf(work)
+    if (this.#records.delete(at)) this.#ports.store.write([{ kind: 'del', key: at }], false, () => {})
+  }
+
+  #write(work: Work, isSynced: boolean, done: Done<void>): void {
+    const at = keyOf(work)
+    this.#records.set(at, work)
+    this.#ports.store.write(
+      [{ kind: 'put', key: at, value: withSum(at, workRecord.encode(work)) }],
+      isSynced,
+      done,
+    )
+  }
+}
