@@ -83,7 +83,10 @@ export type Disks<Handle = unknown> = {
   /** Fails with QUOTA if the VM's disks on this host, at their present size, do not fit into `pool`. */
   readonly checkPoolChange?: (vm: VmId, name: string, pool: string | undefined, done: Done<void>) => void
   readonly usage?: (pool: string | undefined, done: Done<FolderUsage>) => void
-  /** Whether the VM has disks on this host; kept copies do not count. */
+  /**
+   * Whether the driver lists disks of the VM; kept copies do not count. Ask `lookUpDisks` before you conclude that disks
+   * are gone or safe, because their folder may not be mounted.
+   */
   has(vm: VmId): boolean
   /** The images that the VM's disks were created from, in order; undefined when it has no disks here. */
   madeFrom(vm: VmId): readonly ImageId[] | undefined
@@ -275,7 +278,15 @@ export type KeptCopy = KeptCopyDetails & {
 export const deltasOf = (disks: Pick<Disks, 'deltas'>): Deltas =>
   disks.deltas ?? refuse({ code: 'UNSUPPORTED', what: 'deltas with this driver' })
 
-/** Returns whether a folder with disks is not mounted. Disks that this host cannot find may then be in that folder. */
-export const hasUnmountedDisks = (disks: Pick<Disks, 'pools' | 'unknownFolder'>): boolean =>
-  disks.unknownFolder?.() !== undefined ||
-  disks.pools?.().some(({ away, hasDisks }) => away && hasDisks) === true
+/**
+ * Whether disks are on this host. They are `unknown` while a folder that may hold them is not mounted or does not
+ * answer. Nothing may be deleted or given up on the grounds that unknown disks are present, or that they are absent.
+ */
+export type DiskPresence = 'present' | 'absent' | 'unknown'
+
+/** Looks up the disks of a VM. Without `vm`, it says whether the host has disks besides those that its driver lists. */
+export function lookUpDisks(disks: Pick<Disks, 'has' | 'pools' | 'unknownFolder'>, vm?: VmId): DiskPresence {
+  if (disks.unknownFolder?.(vm) !== undefined) return 'unknown'
+  if (vm !== undefined) return disks.has(vm) ? 'present' : 'absent'
+  return disks.pools?.().some(({ away, hasDisks }) => away && hasDisks) === true ? 'unknown' : 'absent'
+}

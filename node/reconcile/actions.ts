@@ -10,7 +10,7 @@ import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { type Done, must, refuse } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { attempt, type Routine, waitFor } from '../base/routine.ts'
-import { areDisksOf, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
+import { areDisksOf, areOutOfReach, type DiskMatch, DISKS_LOST, grownTo } from '../vm/disk-state.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -261,7 +261,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
 /** Makes the disks that the grant names, if the VM was never started on this host or its disks here are stale. */
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
-  if (match === 'lost') refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
+  if (areOutOfReach(match)) refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
   yield* fetchImages(local.vm, grantedImages(local, ports), ports)
   if (match === 'stale' || match === 'replaced') yield* archiveStaleDisks(local, ports)
   yield* prepareDisks(local, ports)

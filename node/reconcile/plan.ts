@@ -7,7 +7,7 @@
  * epoch has ended.
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
-import { type DiskMatch, DISKS_LOST } from '../vm/disk-state.ts'
+import { areOutOfReach, type DiskMatch, DISKS_LOST } from '../vm/disk-state.ts'
 
 /** The VM's desired state, and this host's right to run it. */
 export type Wanted = {
@@ -56,8 +56,6 @@ export type Actual = {
   readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
   /** How the disks on this host compare with the disks that the grant names. */
   readonly disks: DiskMatch
-  /** Whether the host's folder of disks differs from the folder that it had before, as when a mount is missing. */
-  readonly isFolderUnknown?: boolean
   /** Whether every chunk of the grant's images is on this host. */
   readonly images: boolean
   /**
@@ -124,7 +122,7 @@ const RULES: readonly Rule[] = [
   // Keep the grant while the folder of disks is missing. Without the grant, disks that return with their mount would
   // belong to nothing, and never become a recovery point.
   {
-    when: (w, a) => isPlacedElsewhere(w) && a.disks === 'lost' && a.isFolderUnknown === true,
+    when: (w, a) => isPlacedElsewhere(w) && a.disks === 'unknown',
     does: 'none',
     why: lacksRight,
   },
@@ -134,7 +132,7 @@ const RULES: readonly Rule[] = [
     why: lacksRight,
   },
   {
-    when: (w, a) => w.deleting && w.hasVolumes === true && a.disks === 'lost',
+    when: (w, a) => w.deleting && w.hasVolumes === true && areOutOfReach(a.disks),
     does: 'none',
     why: DISKS_LOST,
   },
@@ -163,7 +161,7 @@ const RULES: readonly Rule[] = [
 
   // Lost disks are not recreated. New disks would lack all that the guest has written, and their backups would displace
   // the good backups.
-  { when: (_, a) => a.disks === 'lost' && !isAlive(a), does: 'none', why: DISKS_LOST },
+  { when: (_, a) => areOutOfReach(a.disks) && !isAlive(a), does: 'none', why: DISKS_LOST },
 
   { when: (_, a) => a.renewal === 'unfetched', does: 'fetch', why: 'it gets other system disks' },
   { when: (_, a) => a.renewal === 'ready' && isAlive(a), does: 'power-off', why: 'its fleet updates it' },

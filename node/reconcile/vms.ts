@@ -25,8 +25,8 @@ import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
-import type { CapturedDisk } from '../drivers/disks.ts'
-import { areDisksOf, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
+import { type CapturedDisk, lookUpDisks } from '../drivers/disks.ts'
+import { areDisksOf, areOutOfReach, compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks, prepareCopy } from './actions.ts'
 import { Grants, recover } from './grants.ts'
@@ -301,7 +301,7 @@ export class Vms {
   /** Whether this host has had the disks of the VM's grant, and does not find them. */
   lacksDisks(vm: VmId): boolean {
     const local = this.#vms.get(vm)
-    return local !== undefined && this.#compareDisks(local) === 'lost'
+    return local !== undefined && areOutOfReach(this.#compareDisks(local))
   }
 
   /** Whether the VM has the disks of its grant and, if it is meant to run, its guest runs under that grant. */
@@ -525,8 +525,7 @@ export class Vms {
       (!local.unfetched.isStartTried || local.operation === 'start')
     const open = startsFirst ? undefined : this.#openRenewal(local)
     const renewal = open && (open.id === local.fetchedRenewal ? 'ready' : 'unfetched')
-    const isFolderUnknown = this.#ports.disks.unknownFolder?.(local.vm) !== undefined
-    return plan(wanted, { machine, disks: this.#compareDisks(local), isFolderUnknown, images, renewal })
+    return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
   }
 
   /** Returns the grant's pending disk update, but only if the grant is confirmed and the disks match it. */
@@ -554,7 +553,14 @@ export class Vms {
   #compareDisks(local: LocalVm): DiskMatch {
     const { grant } = local
     const match = this.#compareFound(local)
-    return grant?.made !== true || match === 'current' || match === 'incomplete' ? match : 'lost'
+    if (grant?.made !== true || match === 'current' || match === 'incomplete') return match
+    switch (lookUpDisks(this.#ports.disks, local.vm)) {
+      case 'present':
+      case 'absent':
+        return 'lost'
+      case 'unknown':
+        return 'unknown'
+    }
   }
 
   /**
@@ -586,7 +592,8 @@ export class Vms {
     const { id, epoch } = record
     const local = this.#local(id)
     const isGone = record.deleting && local.grant === undefined && local.machine === undefined
-    if (isGone && hasGivenUp(local, epoch) && !this.#ports.disks.has(id)) this.#deps.proposeGone(id, epoch)
+    if (isGone && hasGivenUp(local, epoch) && lookUpDisks(this.#ports.disks, id) === 'absent')
+      this.#deps.proposeGone(id, epoch)
     const wish = openWish(local.grant, record)
     if (wish !== undefined) return this.#deps.proposeWish(id, wish)
     // Once the record says `stopped`, the local flag is not needed. When the record changes to `running` again, an

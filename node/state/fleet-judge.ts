@@ -16,7 +16,8 @@ import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
 
 /**
  * The states of the contact with a site. `outdated` means that its release cannot read the mesh's log. With
- * `over-budget` or `disk-full` it downloads nothing. `absent` means that the mesh has no such site.
+ * `over-budget` or `disk-full` it downloads nothing; `disk-full` stands for any disk that cannot be written.
+ * `absent` means that the mesh has no such site.
  */
 export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'over-budget', 'disk-full', 'absent'] as const
 export type Contact = (typeof CONTACTS)[number]
@@ -24,13 +25,12 @@ export type Contact = (typeof CONTACTS)[number]
 export type JudgedSite = {
   readonly name: string
   readonly wave: number | undefined
-  readonly contact: Contact
-  readonly report: Pick<FleetReport, 'state' | 'target'> | undefined
   /**
-   * Whether this peer has no digest of the site, as after a restart. The site may then have fallen silent in the middle
-   * of its update.
+   * The contact is `unknown` if the site does not answer and this peer has no digest of it, as after a restart. The
+   * site may then have fallen silent in the middle of its update. Views show such a site as `cut-off`.
    */
-  readonly isUnheard?: boolean
+  readonly contact: Contact | 'unknown'
+  readonly report: Pick<FleetReport, 'state' | 'target'> | undefined
 }
 
 export type Rollout = {
@@ -89,7 +89,7 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
     return verdict(pausedBy ? 'wait' : 'pause', silent)
   if (pausedBy) return verdict('resume')
 
-  const isAway = ({ contact, isUnheard }: JudgedSite): boolean => contact !== 'reachable' && !isUnheard
+  const isAway = ({ contact }: JudgedSite): boolean => contact !== 'reachable' && contact !== 'unknown'
   if ((waves === 1 && opened.every(isAway)) || sites.every((site) => !site.wave || site.contact === 'absent'))
     return verdict('promote')
 

@@ -13,9 +13,9 @@ import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
-import { homeOf, isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
+import { homeOf, peersOfSite, siteNamed } from '../state/mesh.ts'
 import type { Failure } from '../../protocols/errors.ts'
-import type { VmView } from '../rpc/views.ts'
+import { hostStatus } from '../observation/host-status.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
@@ -238,14 +238,8 @@ export const canAsk = ({ config, observation }: Context, peer: PeerId): boolean 
 
 export type PeerName = { readonly site: string; readonly name: string }
 
-export function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
-  if (id === config.identity.peer) return 'alive'
-  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.liveness.stateOf(id)
-}
-
 /** Whether a host of this site does not answer, as far as this peer sees. */
-export const isHostLost = (context: Context, id: PeerId): boolean =>
-  !['alive', 'suspect'].includes(hostState(context, id))
+export const isHostLost = (context: Context, id: PeerId): boolean => hostStatus(context, id) !== 'serving'
 
 export function meansPeer(context: Context, typed: string, asked: string): boolean {
   const one = findPeer(context, typed)

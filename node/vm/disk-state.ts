@@ -12,9 +12,13 @@ import { diskIn, isGap, MIB } from './disk-slots.ts'
  *   incomplete   the host's disks match the state, and the state has more. The missing disks are added
  *   stale        a disk was made from another image, or the state lacks it. All disks must be of one moment, so none stays
  *   replaced     a restore has given the VM other disks, perhaps from the same images
- *   lost         the host had the disks, and has none or others. They may be on a disk that is not mounted
+ *   lost         the host had the disks, and has none or others
+ *   unknown      the host had the disks, and cannot look for them because their folder is not mounted
  */
-export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced' | 'lost'
+export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced' | 'lost' | 'unknown'
+
+/** Whether a host has made a VM's disks and does not find them. Such disks are never made again. */
+export const areOutOfReach = (match: DiskMatch): boolean => match === 'lost' || match === 'unknown'
 
 /** @param madeFrom The image that each disk on the host was made from. */
 export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: DiskState): DiskMatch {

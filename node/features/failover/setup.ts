@@ -45,7 +45,8 @@ import type { Copy } from '../../drivers/pairing.ts'
 import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
-import { hasUnmountedDisks } from '../../drivers/disks.ts'
+import { lookUpDisks } from '../../drivers/disks.ts'
+import { whyNotServing } from '../../observation/host-status.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -171,10 +172,8 @@ function mayBeLast({ agreement, site }: Dependencies, { point, vm }: Copy): bool
 function forHost(ports: Ports, deps: Dependencies) {
   const { agreement, rpc, self, vms } = deps
   const contact = new WitnessContact(agreement.siteGroup, ports)
-  const whySilent = (peer: PeerId): string | undefined => {
-    const state = peer === self ? 'alive' : deps.observation().liveness.stateOf(peer)
-    return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
-  }
+  const whySilent = (peer: PeerId): string | undefined =>
+    whyNotServing({ agreement, config: { identity: { peer: self } }, observation: deps.observation() }, peer)
   const whyNoDisk = (host: PeerId): string | undefined => {
     const sample = host === self ? undefined : deps.observation().sample(host)?.sample
     if (sample?.unknownDisksFolder !== undefined) return LACKS_FOLDER
@@ -308,7 +307,7 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
         .toSorted(compareEpochs)
         .at(-1),
     hasGrant: (vm) => vms.grantOf(vm) !== undefined,
-    hasUnmountedDisks: () => hasUnmountedDisks(ports.drivers.disks),
+    lookUpDisks: (vm) => lookUpDisks(ports.drivers.disks, vm),
     isGone(vm) {
       const record = agreement.site.state.vms[vm]
       const ended = deps.endedUnder(vm)
@@ -320,7 +319,7 @@ function forStandby(ports: Ports, { agreement, images, vms, ...deps }: Dependenc
         grant !== undefined &&
         placedBy(agreement.site.state, grant, deps.self) !== undefined &&
         vms.isAsGranted(vm) &&
-        ports.drivers.disks.has(vm)
+        lookUpDisks(ports.drivers.disks, vm) === 'present'
       )
     },
   } satisfies Partial<StandbyPorts>

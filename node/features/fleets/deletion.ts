@@ -49,7 +49,7 @@ function whyInUse({
   row,
 }: Pick<SurveyedSite, 'contact' | 'report' | 'row'>): string | undefined {
   if (contact === 'absent') return undefined
-  if (contact === 'cut-off') return 'is cut off, and may have VMs of it'
+  if (contact === 'cut-off' || contact === 'unknown') return 'is cut off, and may have VMs of it'
   if (report !== undefined && report.revision + report.running > 0) return 'has VMs of it'
   const isIdle = report?.state === 'left' || report?.state === 'blocked'
   return row === 'listed' && !isIdle ? 'is about to create its VMs' : undefined
@@ -64,7 +64,8 @@ function whyUpgrading(
   { contact, report }: Pick<SurveyedSite, 'contact' | 'report'>,
 ): string | undefined {
   if (contact === 'absent') return undefined
-  if (contact === 'cut-off') return 'is cut off, and may be in the middle of an upgrade'
+  if (contact === 'cut-off' || contact === 'unknown')
+    return 'is cut off, and may be in the middle of an upgrade'
   const isBusy = candidateOf(fleet) !== undefined || report?.state === 'updating' || report?.isUnkept
   return isBusy ? 'may be in the middle of an upgrade' : undefined
 }

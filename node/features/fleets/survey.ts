@@ -13,8 +13,10 @@ import {
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from './context.ts'
 import { revisionsOf } from './revisions.ts'
+import { hostStatus } from '../../observation/host-status.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 
-type Heard = Pick<JudgedSite, 'contact' | 'isUnheard'> & { readonly report: FleetReport | undefined }
+type Heard = Pick<JudgedSite, 'contact'> & { readonly report: FleetReport | undefined }
 
 export type SurveyedSite = JudgedSite & Heard & { readonly row: 'listed' | 'pruned' | 'removed' | undefined }
 
@@ -69,26 +71,19 @@ export function survey(context: Context, fleet: MeshFleet): Survey {
 }
 
 /** Returns the reachability and the fleet report of every site of the mesh, keyed by site name. */
-export function heardOf(
-  { agreement: { mesh }, budgets, config, observation }: Context,
-  fleet: string,
-): Map<string, Heard> {
-  const { liveness } = observation
+export function heardOf(context: Context, fleet: string): Map<string, Heard> {
+  const { budgets, observation } = context
+  const { mesh } = context.agreement
   const known = fleetNamed(mesh.state, fleet)
   const due = (known && leadingOf(known)?.number) ?? 0
   const hear = (site: string): Heard => {
     const peers = admittedOf(mesh.state.peers, site)
     const digest = observation.digest(site)?.digest
     const report = digest?.fleets?.find(({ name }) => name === fleet)
-    // A peer counts as answering until it is known to be gone. Otherwise this peer, right after its start, would treat
-    // all sites as cut off and end a wave without them.
-    const answers = peers.some(
-      ({ peer }) =>
-        peer === config.identity.peer || (liveness.goneMs(peer) === undefined && !liveness.isAsleep(peer)),
-    )
+    const answers = peers.some(({ peer }) => mayAnswer(context, peer))
     if (peers.length === 0) return { contact: 'absent', report }
     if (!answers || digest?.missing !== undefined)
-      return { contact: 'cut-off', report, isUnheard: digest === undefined }
+      return { contact: digest === undefined ? 'unknown' : 'cut-off', report }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
     // A full disk is read from the digest, because such a site cannot commit a report to its log either.
@@ -102,4 +97,18 @@ export function heardOf(
     return { contact: needsImages && budgets.spent(site) !== undefined ? 'over-budget' : 'reachable', report }
   }
   return new Map(Object.values(mesh.state.sites).map(({ id, name }) => [name, hear(id)]))
+}
+
+function mayAnswer(context: Context, peer: PeerId): boolean {
+  switch (hostStatus(context, peer)) {
+    case 'serving':
+      return true
+    case 'unknown':
+      // A peer counts as answering until it is known to be gone. Otherwise this peer, right after its start, would
+      // treat all sites as cut off and end a wave without them.
+      return context.observation.liveness.goneMs(peer) === undefined
+    case 'asleep':
+    case 'removed':
+      return false
+  }
 }

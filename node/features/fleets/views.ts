@@ -127,7 +127,7 @@ function showSite(
     target: row === 'removed' ? null : (target ?? null),
     wave: (candidate && wave) ?? null,
     state,
-    contact,
+    contact: contact === 'unknown' ? 'cut-off' : contact,
     running: isReporterGone ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,

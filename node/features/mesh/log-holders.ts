@@ -9,10 +9,10 @@ import { peerOf } from '../../../protocols/raft/member.ts'
 import { compare } from '../../base/collections.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { peersOfSite, siteOfGroup } from '../../state/mesh.ts'
+import { siteOfGroup } from '../../state/mesh.ts'
 import { ask } from '../../toolkit/ask.ts'
-import { askPeers } from '../../toolkit/ask-peers.ts'
 import type { Context, Handlers } from './context.ts'
+import { hostStatus } from '../../observation/host-status.ts'
 
 export type LogHolder = NonNullable<Answer<'raft.kept'>['log']> & { readonly peer: PeerId }
 
@@ -35,8 +35,8 @@ export function* findHolders(
   context: Context,
   group: string,
 ): Routine<{ holders: LogHolder[]; silent: PeerId[] }> {
-  const answers = new Map((yield* askPeers(context, 'raft.kept', { group })).answers)
-  yield* parallel(sleepersOf(context, group), function* (peer) {
+  const answers = new Map<PeerId, Answer<'raft.kept'>>()
+  yield* parallel(peersToAsk(context, group), function* (peer) {
     const answer = yield* attempt(ask(context, peer, 'raft.kept', { group }))
     if (answer.ok) answers.set(peer, answer.value)
   })
@@ -46,11 +46,20 @@ export function* findHolders(
   return { holders, silent }
 }
 
-/**
- * Returns the site's hosts that are recorded as asleep. They may in fact be awake, because a site without a leader
- * cannot tell the mesh that they have woken.
- */
-function sleepersOf({ agreement: { mesh }, observation }: Context, group: string): PeerId[] {
-  const hosts = peersOfSite(mesh.state, siteOfGroup(mesh.state, group) ?? '')
-  return hosts.filter((peer) => observation.liveness.isAsleep(peer))
+function peersToAsk(context: Context, group: string): PeerId[] {
+  const { state } = context.agreement.mesh
+  const { peer: self } = context.config.identity
+  const reached = new Set([self, ...context.observation.liveness.reached()])
+  return [...new Set([self, ...Object.keys(state.peers)])].filter((peer): boolean => {
+    switch (hostStatus(context, peer)) {
+      case 'serving':
+      case 'unknown':
+        return reached.has(peer)
+      case 'asleep':
+        // A host of the group's site may be awake, because a site without a leader cannot record that it has woken.
+        return state.peers[peer]?.site === siteOfGroup(state, group)
+      case 'removed':
+        return false
+    }
+  })
 }

@@ -37,6 +37,7 @@ import { isUnaccepted } from './signers.ts'
 import type { Limits } from '../../state/site-rights.ts'
 import { accessWith, expiryText } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
+import { hostState, hostStatus } from '../../observation/host-status.ts'
 
 /** The uptime after which a peer that this peer has never heard from counts as silent. */
 const HEARING_MS = 30_000
@@ -61,9 +62,9 @@ export const VIEWS = {
 } satisfies Handlers
 
 /** Returns the wall-clock time at which a peer stopped answering, or `undefined` while the peer answers. */
-function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
-  const state = id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id)
-  if (state === 'alive' || state === 'suspect' || state === 'asleep') return undefined
+function silentSince(context: Context, id: PeerId): number | undefined {
+  const { observation, ports, startedMs } = context
+  if (hostStatus(context, id) !== 'unknown') return undefined
   const aliveMs = ports.clock.nowMs() - startedMs
   const unheard = aliveMs > HEARING_MS ? ports.clock.wallMs() - aliveMs : undefined
   return observation.liveness.silent.get(id) ?? unheard
@@ -197,9 +198,7 @@ export function showSites(context: Context): SiteView[] {
     .map(({ id, limits, name }) => {
       const own = peers.get(id) ?? []
       const self = id === config.identity.site
-      const alive = own.filter(
-        (peer) => peer.id === config.identity.peer || observation.liveness.stateOf(peer.id) === 'alive',
-      ).length
+      const alive = own.filter((peer) => hostState(context, peer.id) === 'alive').length
       const awake = own.filter((peer) => !observation.liveness.isAsleep(peer.id))
       const silent = awake.map((peer) => silentSince(context, peer.id))
       const isOut = silent.length > 0 && silent.every((ms) => ms !== undefined)

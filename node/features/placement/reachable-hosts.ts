@@ -13,6 +13,7 @@ import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
 import { DISK_ALARMS } from '../../observation/history/disk-trend.ts'
 import { withSiteArchs } from '../../placement/architectures.ts'
 import type { Context } from './context.ts'
+import { whyNotServing } from '../../observation/host-status.ts'
 
 /**
  * Returns the site's hosts, with unreachable hosts marked as unavailable. `vm` is the VM that is being placed, as in
@@ -70,10 +71,8 @@ export const withFreePorts = (
   })
 }
 
-function unavailable(
-  { agreement, config, unconfirmedGrants, observation, succession }: Context,
-  host: PeerId,
-): string {
+function unavailable(context: Context, host: PeerId): string {
+  const { agreement, config, unconfirmedGrants, succession } = context
   const refusal = refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
     // A peer whose data folder was replaced accepts no grant until it has caught up, and its log may yet be replaced by
@@ -84,7 +83,5 @@ function unavailable(
   }
   // This peer recovered the group from a backup. The other hosts follow it only if the group that they know has no leader.
   if (!succession.isSettled(agreement.site.name)) return 'does not follow the recovered group yet'
-  if (refusal !== '') return refusal
-  const state = observation.liveness.stateOf(host)
-  return state === 'alive' || state === 'suspect' ? '' : `is ${state}`
+  return refusal || (whyNotServing(context, host) ?? '')
 }

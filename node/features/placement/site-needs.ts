@@ -15,6 +15,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { nameOfPeer, findPeer } from '../../toolkit/lookup.ts'
 import { votesOf } from '../mesh/raft-handlers.ts'
 import type { Context } from './context.ts'
+import { hostState } from '../../observation/host-status.ts'
 
 const UPGRADE = 'its site is being upgraded'
 
@@ -46,12 +47,10 @@ function isLost({ config, observation }: Context, peer: PeerId): boolean {
 }
 
 /** Returns the peers of this site that answer and are not going to sleep. */
-export const awakePeers = ({ agreement: { site }, config, observation }: Context): PeerId[] =>
-  Object.keys(site.state.hosts).filter(
-    (id) =>
-      !isResting(site.state, id) &&
-      (id === config.identity.peer || observation.liveness.stateOf(id) === 'alive'),
-  )
+export function awakePeers(context: Context): PeerId[] {
+  const { state } = context.agreement.site
+  return Object.keys(state.hosts).filter((id) => !isResting(state, id) && hostState(context, id) === 'alive')
+}
 
 /** Returns a function that tells why a host must not sleep, even after it has handed over its VMs and data. */
 export function whyStaysAwake(

@@ -17,6 +17,7 @@ import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
 import type { Context, Handlers } from './context.ts'
+import { hostState } from '../../observation/host-status.ts'
 
 /** The timeout of a forwarded order, in which the host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS
@@ -88,8 +89,7 @@ function* passOn(context: Context, call: Order, peer: FoundPeer, to: PeerId | un
   return yield* passTo(context, to, withParams(call, { name: `${peer.site}/${peer.name}` }), ORDER_MS)
 }
 
-const isSilent = ({ config, observation }: Context, host: PeerId): boolean =>
-  host !== config.identity.peer && observation.liveness.stateOf(host) !== 'alive'
+const isSilent = (context: Context, host: PeerId): boolean => hostState(context, host) !== 'alive'
 
 /** Returns the id of an existing job for the same order, so that a repeated command follows the first command's job. */
 function knownJob(

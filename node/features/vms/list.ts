@@ -16,13 +16,14 @@ import type { SiteVm } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { type ArrivingVm, arrivingVms, onceEach } from '../../toolkit/arriving-vms.ts'
 import { copyByLog, copyWithoutRule } from './copy-view.ts'
-import { hostState, isHostLost, nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
+import { isHostLost, nameOfPeer, uniqueNameOf } from '../../toolkit/lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
 import { createdAt } from '../../observation/vm-facts.ts'
 import { inProject, projectOf } from '../../state/projects.ts'
 import { runOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from './context.ts'
+import { hostState } from '../../observation/host-status.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {

@@ -4,6 +4,7 @@ import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Context } from './context.ts'
+import { lookUpDisks } from '../../drivers/disks.ts'
 
 /** The timeout for the host's answer, for which an operator waits. */
 const ANSWER_MS = 10_000
@@ -17,7 +18,7 @@ export function* checkPoolRoom({ ports }: Context, { id, name }: SiteVm, pool: s
   const { checkPoolChange } = ports.drivers.disks
   if (checkPoolChange === undefined) return
   const checked = yield* attempt(waitFor((done) => checkPoolChange(id, name, pool, done)))
-  const cannotStay = ports.drivers.disks.unknownFolder?.(id) !== undefined
+  const cannotStay = lookUpDisks(ports.drivers.disks, id) === 'unknown'
   if (!checked.ok && (checked.failure.code === 'QUOTA' || cannotStay)) refuse(checked.failure)
 }
 

@@ -5,7 +5,6 @@
 import { attempt, parallel, type Routine, waitFor } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { VolumeView } from '../../rpc/operations/volumes.ts'
-import { isRemoved } from '../../state/mesh.ts'
 import type { SiteState } from '../../state/site.ts'
 import type { VolumeRecord } from '../../state/volume-record.ts'
 import {
@@ -24,6 +23,7 @@ import { volumeDisk } from '../../vm/volume-disks.ts'
 import { isHostLost, nameOfPeer, type PeerName } from '../../toolkit/lookup.ts'
 import { failed, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Context } from './context.ts'
+import { hostStatus } from '../../observation/host-status.ts'
 
 /**
  * The timeout for asking a host how full its volumes are. It is short because an operator waits. Without an answer, the
@@ -43,8 +43,9 @@ export const namesIn = ({ vms, volumes = [] }: SiteState): string[] =>
 
 export function showRecord(context: Context, record: VolumeRecord): VolumeView {
   const { dataBytes, host, isMountable, lostWith, name, project, sizeMiB } = record
-  const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
-  const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
+  const status = host === undefined ? undefined : hostStatus(context, host)
+  const isGone = status === 'removed'
+  const silence = status === 'asleep' || status === 'unknown' ? 'its host does not answer' : ''
   const wayBack = wayBackTo(context, record)
   return {
     name,

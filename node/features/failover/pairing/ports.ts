@@ -15,6 +15,7 @@ import type { SiteCommand } from '../../../state/site-machine.ts'
 import type { SiteState } from '../../../state/site.ts'
 import type { NoteStore } from './notes.ts'
 import type { Readiness } from './readiness.ts'
+import type { DiskPresence } from '../../../drivers/disks.ts'
 
 type Shared = {
   readonly self: PeerId
@@ -93,8 +94,8 @@ export type StandbyPorts = Shared & {
   /** The highest epoch of the VM in this host's log, grant and promise. */
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
-  /** Whether a folder with disks is not mounted. `copies` does not list the copies in that folder, although they still exist. */
-  hasUnmountedDisks?(): boolean
+  /** Looks up the VM's disks. While they are unknown, a copy of the VM may exist although `copies` does not list it. */
+  lookUpDisks?(vm: VmId): DiskPresence
   /**
    * Returns whether the VM needs no copy here any more: it was deleted, has left the site, or is on this host with its
    * own disks.

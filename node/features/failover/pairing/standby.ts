@@ -263,8 +263,7 @@ export class Standby {
     const orphans = this.#notes.all().filter(({ vm }) => copies.of(vm) === undefined)
     // Records are kept while a disk folder is unmounted. A copy in that folder could not become the VM's disks without
     // the record of its takeover.
-    if (orphans.length > 0 && !this.#ports.hasUnmountedDisks?.())
-      for (const { vm } of orphans) this.#forget(vm)
+    for (const { vm } of orphans) if (this.#ports.lookUpDisks?.(vm) !== 'unknown') this.#forget(vm)
   }
 
   *#takeDue(due: readonly SiteVm[]): Routine {

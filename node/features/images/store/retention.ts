@@ -19,7 +19,7 @@ import { Runner } from '../../../base/routine.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Rpc } from '../../../rpc/rpc.ts'
 import type { Quota } from '../../../base/config/quota.ts'
-import { type Disks, hasUnmountedDisks, type ImagesByOwner } from '../../../drivers/disks.ts'
+import { type Disks, type ImagesByOwner, lookUpDisks } from '../../../drivers/disks.ts'
 import type { HostFacts } from '../../../observation/history/host-facts.ts'
 import { peersOfSite } from '../../../state/mesh.ts'
 import type { Jobs } from '../../../toolkit/jobs/jobs.ts'
@@ -305,7 +305,7 @@ export class Retention {
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
     const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
     if (open !== undefined) return `a ${describeOwner(open)} may need it`
-    if (hasUnmountedDisks(this.#ports.disks)) return 'a disk that is not mounted may need it'
+    if (lookUpDisks(this.#ports.disks) !== 'absent') return 'a disk that is not mounted may need it'
     const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }

@@ -17,7 +17,7 @@ import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
 import { attempt, type Routine, sleep, waitFor } from '../../../base/routine.ts'
 import { backoffMs } from '../../../base/tasks.ts'
-import type { KeptCopy } from '../../../drivers/disks.ts'
+import { type KeptCopy, lookUpDisks } from '../../../drivers/disks.ts'
 import type { Drivers } from '../../../drivers/drivers.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
@@ -126,7 +126,7 @@ export class KeptPoints {
   #needsWork(copy: KeptCopy, all: readonly KeptCopy[]): boolean {
     const { drivers, vms } = this.#ports
     if (isReplaced(copy) || this.#holdingOf(copy) === undefined) return true
-    const isBack = vms.grantOf(copy.vm) !== undefined && drivers.disks.has(copy.vm)
+    const isBack = vms.grantOf(copy.vm) !== undefined && lookUpDisks(drivers.disks, copy.vm) === 'present'
     return copy.content.length > 0 && (isBack || all.findLast(({ vm }) => vm === copy.vm) !== copy)
   }
 

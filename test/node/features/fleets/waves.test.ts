@@ -71,7 +71,7 @@ test('only sites that change get a wave, and pruned ones are no pilots', (t) => 
 })
 
 /** A letter for each site. `o` has passed another revision. */
-const SITES: Readonly<Record<string, readonly [Contact, SiteFleetState?, number?]>> = {
+const SITES: Readonly<Record<string, readonly [Contact | 'unknown', SiteFleetState?, number?]>> = {
   '+': ['reachable', 'current'],
   '.': ['reachable'],
   o: ['reachable', 'current', 1],
@@ -80,7 +80,7 @@ const SITES: Readonly<Record<string, readonly [Contact, SiteFleetState?, number?
   h: ['reachable', 'held', 1],
   c: ['cut-off', 'waiting'],
   S: ['cut-off', 'updating'],
-  '?': ['cut-off'],
+  '?': ['unknown'],
   a: ['absent'],
   v: ['outdated'],
   m: ['over-budget', 'fetching'],
@@ -124,7 +124,7 @@ test('the judge', (t) => {
     const sites = waves.flatMap((letters, at) =>
       letters.split('').map((name) => {
         const [contact = 'absent', state, target = 2] = SITES[name] ?? []
-        return { name, contact, wave: at + 1, report: state && { state, target }, isUnheard: name === '?' }
+        return { name, contact, wave: at + 1, report: state && { state, target } }
       }),
     )
     const rollout = {
