@@ -36,7 +36,16 @@ import type { Routers } from '../drivers/network/router.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
-import { coarse, factsOf, type Header, isNews, ownDigest, ownSample, type Seen } from './own-reports.ts'
+import {
+  coarse,
+  factsOf,
+  type Header,
+  isNews,
+  ownDigest,
+  ownSample,
+  type Seen,
+  withWriteFault,
+} from './own-reports.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import { marksOf } from '../vm/vm-marks.ts'
 import {
@@ -71,6 +80,8 @@ import { countBy } from './vm-facts.ts'
 import { Liveness } from './liveness.ts'
 import { Comparisons } from './comparisons.ts'
 import type { Bugs } from '../base/events/bugs.ts'
+import { WriteCheck } from './write-check.ts'
+import type { MachineUsage } from '../drivers/guests.ts'
 
 /** The interval of the check whether a sample or digest is due. */
 const TICK_MS = 250
@@ -103,6 +114,7 @@ type Dependencies = {
 
 export class Observation {
   readonly liveness: Liveness
+  readonly writes: WriteCheck
   readonly #config: NodeConfig
   readonly #deps: Dependencies
   readonly #ports: Ports
@@ -152,6 +164,7 @@ export class Observation {
       },
       rpc: deps.rpc,
     })
+    this.writes = new WriteCheck(ports.host)
     this.liveness = new Liveness(ports, deps.agreement, (peer) => this.#comparisons.returned(peer))
     this.#comparisons = new Comparisons(ports, {
       liveness: this.liveness,
@@ -178,7 +191,8 @@ export class Observation {
     this.#comparisons.start()
     this.#tasks.nowAndEvery(TICK_MS, () => {
       const nowMs = clock.nowMs()
-      const { appliedIndex, role } = this.#deps.agreement.site
+      const { appliedIndex, role, unwritable } = this.#deps.agreement.site
+      if (this.writes.tick(nowMs, unwritable ?? this.#deps.agreement.mesh.unwritable)) this.publishSoon()
       if (this.#isLedFromInside()) this.#ledMs = nowMs
       const isLeader = this.#speaksForSite(nowMs)
       if (isLeader && (appliedIndex !== this.#digestedIndex || role !== 'leader')) this.#siteChanged()
@@ -398,14 +412,19 @@ export class Observation {
     const { mesh, site } = this.#config.identity
     const header = (): Header => ({ life: this.#life, sequence, wallMs: clock.wallMs() })
     if (kind === 'digest') return this.#publishDigest(this.#ownDigest(header()), early)
-    drivers.guests.usage((usage) => {
+    const publishSample = (used: readonly MachineUsage[]): void => {
       if (this.#tasks.isStopped) return
-      const used = usage.ok ? usage.value : []
       const links = measure(this.#linkMeter, clock.nowMs(), () => this.#connectedElsewhere())
-      const own = ownSample(this.#config, this.#ports, this.#deps, used, links, header())
+      const own = {
+        ...ownSample(this.#config, this.#ports, this.#deps, used, links, header()),
+        ...withWriteFault(this.writes.fault),
+      }
       this.#reports.samples.set(this.#self, { value: own, atMs: clock.nowMs() })
       broadcast.publish(siteTopic(mesh, site), frameOfSample(own))
-    })
+    }
+    // Measuring guests needs a thread for files, and a disk that hangs may block all of those threads.
+    if (this.writes.fault?.kind === 'hanging') publishSample([])
+    else drivers.guests.usage((usage) => publishSample(usage.ok ? usage.value : []))
   }
 
   /**

@@ -20,6 +20,7 @@ import type {
   Sample,
   StoreDamage,
   UnmountedPool,
+  WriteFault,
 } from '../../protocols/telemetry/messages.ts'
 import type { PoolState } from '../drivers/disks.ts'
 import { shortened } from '../base/text.ts'
@@ -138,6 +139,9 @@ export const withBug = (bug: BugMark | undefined): { bug?: BugMark } => (bug ===
 export const withUnknownFolder = (folder: string | undefined): { unknownDisksFolder?: string } =>
   folder === undefined ? {} : { unknownDisksFolder: folder }
 
+export const withWriteFault = (writeFault: WriteFault | undefined): { writeFault?: WriteFault } =>
+  writeFault === undefined ? {} : { writeFault }
+
 export const withPoolFault = (poolFault: PoolFault | undefined): { poolFault?: PoolFault } =>
   poolFault === undefined ? {} : { poolFault }
 
@@ -230,6 +234,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.bug?.kind,
     it.routerFault?.network,
     it.unknownDisksFolder,
+    it.writeFault?.kind,
     ...(it.poolFault === undefined ? [] : [it.poolFault.pool, it.poolFault.link]),
     ...(it.unmountedPool === undefined ? [] : [it.unmountedPool.pool]),
     ...(it.damage === undefined ? [] : [it.damage.vms, it.damage.others, it.damage.points[0]]),
@@ -281,6 +286,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
     version,
     vms,
     vmsRunning,
+    writeFault,
   }: Sample): string =>
     JSON.stringify(
       [
@@ -292,6 +298,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
         unknownDisksFolder,
         version,
         vmsRunning,
+        writeFault?.kind,
         vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)]),
       ],
       withoutMeasures,
@@ -392,6 +399,7 @@ export function ownDigest(
           ...withFault(sample.routerFault),
           ...withBug(sample.bug),
           ...withUnknownFolder(sample.unknownDisksFolder),
+          ...withWriteFault(sample.writeFault),
           ...withPoolFault(sample.poolFault),
           ...withUnmountedPool(sample.unmountedPool),
           ...withDamage(sample.damage),

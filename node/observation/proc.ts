@@ -17,6 +17,8 @@ import {
   parsePressure,
   parseStat,
 } from './proc-text.ts'
+import { probeDataFolder } from '../../storage/files/system/write-probe.ts'
+import { answer } from '../../storage/images/answer-promise.ts'
 
 const MIB = 1024 ** 2
 const GIB = 1024 ** 3
@@ -107,6 +109,8 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
     },
 
     disk,
+
+    probeWrite: (done) => answer(done, () => probeDataFolder(folder)),
 
     power: () => (isDischarging(supplies) ? 'battery' : 'mains'),
 

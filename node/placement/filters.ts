@@ -16,7 +16,7 @@ import { whyNoPool } from './pools.ts'
 import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
-import { LACKS_FOLDER } from '../vm/disks-folder.ts'
+import { CANNOT_WRITE, LACKS_FOLDER } from '../vm/disks-folder.ts'
 
 type Filter = {
   readonly name: string
@@ -61,6 +61,13 @@ export const FILTERS: readonly Filter[] = [
     refuse: ({ id, logs, published }, request) =>
       published?.lacksFolder === true && logs?.site.vms[request.id ?? '']?.host !== id
         ? LACKS_FOLDER
+        : undefined,
+  },
+  {
+    name: 'writes',
+    refuse: ({ id, logs, published }, request) =>
+      published?.cannotWrite === true && logs?.site.vms[request.id ?? '']?.host !== id
+        ? CANNOT_WRITE
         : undefined,
   },
   {

@@ -44,6 +44,7 @@ export type Host = HostLoad & {
   readonly published?: {
     readonly abilities: Abilities | undefined
     readonly isDiskFull?: boolean
+    readonly cannotWrite?: boolean
     readonly lacksFolder?: boolean
     /** The name of one of the host's `hostChecks` that is critical. */
     readonly criticalCheck?: string | undefined

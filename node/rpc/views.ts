@@ -80,6 +80,10 @@ export const peerView = z.object({
     .string()
     .optional()
     .describe('the path of its folder of disks, while that is not the one that it had'),
+  writeFault: z
+    .object({ kind: z.string(), why: z.string() })
+    .optional()
+    .describe('why it cannot write to its data folder; the kind is failing, full or hanging'),
   poolFault: z
     .object({ pool: z.string(), path: z.string(), why: z.string(), stops: z.string(), link: z.string() })
     .optional()

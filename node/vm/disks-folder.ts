@@ -1,8 +1,10 @@
-/** Messages for a host whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/disks/folder/folder-id.ts). */
+/** Messages for a host that cannot write, or whose `disks/` folder has no id or another one, usually because a mount is missing (node/drivers/qemu/disks/folder/folder-id.ts). */
 import type { Failure } from '../../protocols/errors.ts'
 
 /** The text that follows the host's name in a message. */
 export const LACKS_FOLDER = 'lacks its folder of disks'
+/** The text that follows the name of a host that cannot write to its data folder. */
+export const CANNOT_WRITE = 'cannot write to its disk'
 
 export const idRecordOf = (folder: string): string => `${folder}.id`
 

@@ -115,6 +115,9 @@ const routerFault = record({ network: text(64), why: text(400) })
  */
 const unknownDisksFolder = clipped(400)
 
+/** Why a host cannot write to its data folder. `failing` includes a read-only file system and I/O errors. */
+const writeFault = record({ kind: known('failing', 'full', 'hanging'), why: clipped(400) })
+
 /**
  * A host's first pool that is missing, or else its first full pool. `stops` names the affected VMs, and the chunk store
  * if it is affected. `link` is the file that an operator deletes to give up a missing pool.
@@ -308,6 +311,7 @@ export const sample = codec(
     lacksKvm: optional(boolean),
     routerFault: optional(routerFault),
     unknownDisksFolder: optional(unknownDisksFolder),
+    writeFault: optional(writeFault),
     poolFault: optional(poolFault),
     unmountedPool: optional(unmountedPool),
     damage: optional(damage),
@@ -372,6 +376,7 @@ const digestedHost = record({
   lacksKvm: optional(boolean),
   routerFault: optional(routerFault),
   unknownDisksFolder: optional(unknownDisksFolder),
+  writeFault: optional(writeFault),
   poolFault: optional(poolFault),
   unmountedPool: optional(unmountedPool),
   damage: optional(damage),
@@ -428,6 +433,7 @@ export type HostSample = Of<typeof hostSample>
 export type Abilities = Of<typeof abilities>
 export type Sample = ReturnType<typeof sample.decode>
 export type Digest = ReturnType<typeof digest.decode>
+export type WriteFault = Of<typeof writeFault>
 export type PoolFault = Of<typeof poolFault>
 export type UnmountedPool = Of<typeof unmountedPool>
 export type StoreDamage = Of<typeof damage>

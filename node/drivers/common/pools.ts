@@ -15,11 +15,10 @@
  * number of threads.
  */
 import { randomBytes } from 'node:crypto'
-import { constants } from 'node:fs'
-import { mkdir, open, readdir, readlink, rename, rm, statfs, symlink } from 'node:fs/promises'
+import { mkdir, readdir, readlink, rename, rm, statfs, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { z } from 'zod'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { DEFAULT_POOL, POOL_COVERED } from '../../../protocols/pools.ts'
 import { exists, syncFolder, writeWhole } from '../../../storage/files/system/durable.ts'
 import type { Mount } from '../../../storage/files/system/mount.ts'
@@ -27,6 +26,7 @@ import type { PoolState } from '../disks.ts'
 import { fileSystemOf } from './file-system.ts'
 import { readJson } from './host-files.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
+import { writeProbe } from '../../../storage/files/system/write-probe.ts'
 
 /**
  * `lookMs` is the interval of probes, each of which syncs a write. `hangMs` is their timeout, because a busy disk may
@@ -330,7 +330,7 @@ export class Pool implements Mount {
       await syncFolder(dirname(folder))
     }
     await this.#measure()
-    await writeProbe(join(folder, 'probe'))
+    await writeProbe(folder).catch(unlessFull)
     await this.#lookAtFileSystem()
     if (known === folder) return
     await this.record(this.contents)
@@ -386,16 +386,7 @@ export class Pool implements Mount {
   }
 }
 
-/**
- * Probes a pool with a synced write, because most other calls to a dead device or server are answered from the cache. A
- * full pool counts as available.
- */
-async function writeProbe(path: string): Promise<void> {
-  try {
-    await using file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600)
-    await file.write('godwit\n', 0)
-    await file.datasync()
-  } catch (error) {
-    if (!['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-  }
+/** Rethrows the error of a probe unless the pool is full, because a full pool counts as available. */
+function unlessFull(error: unknown): void {
+  if (failureOf(error).code !== 'DISK_FULL') throw error
 }

@@ -36,7 +36,7 @@ import {
 import { checkNoTwinRuns, SEARCH_MS } from '../../toolkit/resolver.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import { showPeers } from '../mesh/show.ts'
+import { showPeer, showPeers } from '../mesh/show.ts'
 import { choose as chooseHost } from '../placement/choice.ts'
 import { learnHosts } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
@@ -307,10 +307,12 @@ function placeFork(
     config.identity.peer,
     ...connectedOf(context, target?.site ?? ''),
   ]
-  const found = peers.find((peer) => {
+  const allowed = peers.filter((peer) => {
     const site = agreement.mesh.state.peers[peer]?.site
     return site !== closed && site === (target?.site ?? site)
   })
+  // If no peer can write, the first one is chosen, and its refusal tells the operator why.
+  const found = allowed.find((peer) => showPeer(context, peer).writeFault === undefined) ?? allowed[0]
   if (found !== undefined) return found
   const site = target?.site ?? config.identity.site
   refuse({ code: 'NO_LEADER', group: `site/${agreement.mesh.state.sites[site]?.name ?? site}`, afterMs: 0 })

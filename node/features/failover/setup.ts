@@ -42,7 +42,7 @@ import { heldBy } from '../../state/inventory.ts'
 import { volumeIn } from '../../state/volumes.ts'
 import { cannotStart } from '../../vm/copy-advice.ts'
 import type { Copy } from '../../drivers/pairing.ts'
-import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
+import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Pull } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
 import { lookUpDisks } from '../../drivers/disks.ts'
@@ -179,7 +179,8 @@ function forHost(ports: Ports, deps: Dependencies) {
     if (sample?.unknownDisksFolder !== undefined) return LACKS_FOLDER
     // A host that cannot measure its disk reports a size of 0.
     const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
-    return diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN ? 'has a full disk' : undefined
+    if (diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN) return 'has a full disk'
+    return sample?.writeFault && CANNOT_WRITE
   }
   const whyAway = (host: PeerId): string | undefined =>
     refusesVms(agreement.mesh.state, host) ||

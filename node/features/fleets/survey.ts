@@ -86,13 +86,10 @@ export function heardOf(context: Context, fleet: string): Map<string, Heard> {
       return { contact: digest === undefined ? 'unknown' : 'cut-off', report }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
-    // A full disk is read from the digest, because such a site cannot commit a report to its log either.
-    if (
-      needsImages &&
-      digest?.hosts?.some(
-        ({ diskFreeBytes = Infinity, id }) => id === digest.author && diskFreeBytes < DISK_ALARMS.fullBytes,
-      )
-    )
+    // The state of the disk is read from the digest, because such a site cannot commit a report to its log either.
+    const { diskFreeBytes = Infinity, writeFault } =
+      digest?.hosts?.find(({ id }) => id === digest.author) ?? {}
+    if (needsImages && (diskFreeBytes < DISK_ALARMS.fullBytes || writeFault !== undefined))
       return { contact: 'disk-full', report }
     return { contact: needsImages && budgets.spent(site) !== undefined ? 'over-budget' : 'reachable', report }
   }

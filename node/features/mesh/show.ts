@@ -22,6 +22,7 @@ import {
   withUnknownFolder,
   withUnmountedPool,
   unmountedPoolOf,
+  withWriteFault,
 } from '../../observation/own-reports.ts'
 import { countBy, totalsOf } from '../../observation/vm-facts.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../../rpc/views.ts'
@@ -118,6 +119,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       ...withUnknownFolder(
         self ? ports.drivers.disks.unknownFolder?.() : (sample ?? told)?.unknownDisksFolder,
       ),
+      ...withWriteFault(self ? observation.writes.fault : (sample ?? told)?.writeFault),
       ...withPoolFault(self ? poolFaultOf(ports.drivers, context.vms) : (sample ?? told)?.poolFault),
       ...withUnmountedPool(self ? unmountedPoolOf(ports.drivers) : (sample ?? told)?.unmountedPool),
       ...withDamage(self ? context.retention.damageReport() : (sample ?? told)?.damage),

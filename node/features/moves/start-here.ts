@@ -17,7 +17,7 @@ import { whyNoStart } from '../../placement/start-needs.ts'
 import { forwardsOf, takes } from '../../vm/forwards.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import { LACKS_FOLDER } from '../../vm/disks-folder.ts'
+import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Context } from './context.ts'
 
 type Candidate = { readonly id: VmId; readonly spec: string }
@@ -39,7 +39,7 @@ export function* whyNoStartHere(
 }
 
 function forecast(
-  { agreement, config, ports }: Context,
+  { agreement, config, observation, ports }: Context,
   vm: Candidate,
   isListening: boolean,
 ): Words | undefined {
@@ -48,6 +48,7 @@ function forecast(
   const [missing] = ports.drivers.missingFor(vm)
   if (missing !== undefined) return { say: 'no-key', key: missing }
   if (ports.drivers.disks.unknownFolder?.() !== undefined) return LACKS_FOLDER
+  if (observation.writes.fault !== undefined) return CANNOT_WRITE
   const pool = ports.drivers.disks
     .pools?.()
     .find(({ away, name, vms }) => away && (name === spec.pool || vms.includes(vm.id)))

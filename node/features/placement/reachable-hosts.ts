@@ -47,12 +47,13 @@ const asSeen = (context: Context, hosts: readonly Host[], learnt?: AbilitiesByHo
       const sample = context.observation.sample(host.id)?.sample
       const isDiskFull =
         sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
+      const cannotWrite = sample?.writeFault !== undefined
       const lacksFolder = sample?.unknownDisksFolder !== undefined
       const criticalCheck = sample?.failedChecks?.find(({ state }) => state === 'critical')?.name
       const abilities =
         sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
       const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
-      const published = { abilities, criticalCheck, isDiskFull, lacksFolder, rttMs }
+      const published = { abilities, cannotWrite, criticalCheck, isDiskFull, lacksFolder, rttMs }
       return { ...host, published, available: why === '', why }
     }),
   )

@@ -1,7 +1,8 @@
-/** The port for measurements of this host. They are synchronous and cheap, because a sample is taken every SAMPLE_MS. */
+/** The port for measurements of this host. Those without a callback are cheap, because a sample is taken every SAMPLE_MS. */
 import type { FailedCheck, HostSample } from '../../../protocols/telemetry/messages.ts'
 import type { HostCounters } from './rates.ts'
 import type { Listener } from '../../vm/forwards.ts'
+import type { Done } from '../../../protocols/outcome.ts'
 
 export type HostFacts = {
   sample(): HostSample
@@ -23,6 +24,8 @@ export type HostFacts = {
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** Returns the total and free space of the file system that gets new chunks, which may be a pool's. */
   readonly storeDisk?: HostFacts['disk']
+  /** Tests the data folder with a synced write. On a disk that hangs, `done` is called only when the disk answers again. */
+  probeWrite(done: Done<void>): void
   /** Returns the host checks that fail. Absent if the configuration has no `hostChecks`. */
   readonly failedChecks?: () => FailedCheck[]
   /** Returns the power source, which is `mains` for a host without a battery. */

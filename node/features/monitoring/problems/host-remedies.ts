@@ -55,6 +55,11 @@ export const forUnknownFolder = (on: PeerView): Remedy => ({
   does: 'read its folder of disks again, once that is mounted or accepted',
 })
 
+export const forWriteFault = (on: PeerView): Remedy =>
+  on.writeFault?.kind === 'full'
+    ? makeRoom(on)
+    : { on, next: ['journalctl', '-k', '-n', '50'], does: 'see what the kernel says about the disk' }
+
 export const forMissingPool = (on: PeerView): Remedy => ({
   on,
   next: ['godwit', 'df'],

@@ -10,6 +10,7 @@ import {
   forHostCheck,
   forMissingPool,
   forUnknownFolder,
+  forWriteFault,
   isCritical,
   PRUNE,
 } from './host-remedies.ts'
@@ -62,6 +63,10 @@ const fillsUp =
       const isDue = free < DISK_ALARMS.freeBytesMin || (due !== undefined && due - nowMs < DISK_ALARMS.dueMs)
       return !isOut(peer) && (isDue ? isSoon : !isSoon && due !== undefined)
     })
+
+/** Whether the problem `full-disk` already explains why a host cannot write. */
+const isShownAsFull = ({ diskFreeBytes, writeFault }: PeerView): boolean =>
+  writeFault?.kind === 'full' && (diskFreeBytes ?? Infinity) < DISK_ALARMS.freeBytesMin
 
 const gib = (bytes: number): string =>
   bytes < 1024 ** 3
@@ -145,6 +150,14 @@ export const HOST_ROWS = {
     text: ([{ name, unknownDisksFolder: folder = '' }]) =>
       `${folder} is not the folder that ${name} had, so it makes and uses no disks there. Mount the right disk. If that is lost, delete ${idRecordOf(folder)} to accept the folder as it is.`,
     ...remedy(forUnknownFolder),
+  }),
+  'unwritable-host': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => peer.writeFault && !isShownAsFull(peer) && !isOut(peer)),
+    title: (peers) => `Nothing can be written on ${placesOf(peers)}`,
+    text: ([{ name, writeFault }]) =>
+      `On ${name}, ${writeFault?.why}. The host gets no new VM until it can write again.`,
+    ...remedy(forWriteFault),
   }),
   'missing-pool': row<PeerView>({
     level: 'act',

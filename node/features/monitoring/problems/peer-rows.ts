@@ -2,7 +2,8 @@
 import { listed } from '../../../base/text.ts'
 import type { GroupView, PeerView } from '../../../rpc/views.ts'
 import type { PeerName } from '../../../toolkit/lookup.ts'
-import { PRUNE } from './host-remedies.ts'
+import { forWriteFault, makeRoom } from './host-remedies.ts'
+import { remedy } from './remedies.ts'
 import { type Known, namesOf, placeOf, row, sentence, thisPeer } from './row.ts'
 
 export const PEER_ROWS = {
@@ -70,8 +71,13 @@ export const PEER_ROWS = {
     title: (_, { status }) => `${status.peer} cannot write to its disk`,
     text: ([{ unwritable }], known) =>
       `${sentence(unwritable, known)} VMs that run go on; this peer accepts no changes.`,
-    on: thisPeer,
-    ...PRUNE,
+    ...remedy((_, known) => {
+      const own = known.peers.find(({ self }) => self)
+      return own?.writeFault
+        ? forWriteFault(own)
+        : makeRoom({ site: known.status.site, name: known.status.peer })
+    }),
+    isApart: false,
   }),
   'old-version': row<GroupView>({
     level: 'act',

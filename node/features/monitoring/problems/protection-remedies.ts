@@ -7,7 +7,7 @@ import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { forHosts, makeRoom, forGrant, undoDrain } from './host-remedies.ts'
 import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
 import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
-import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
+import { CANNOT_WRITE, LACKS_FOLDER } from '../../../vm/disks-folder.ts'
 
 /**
  * The patterns of temporary causes among the reasons that node/features/failover/pairing/ reports. Such a cause ends by
@@ -19,6 +19,7 @@ const PASSING = [
   /does not (answer|renew)|cannot start it yet|has a full disk/,
   /cannot vote now/,
   new RegExp(LACKS_FOLDER),
+  new RegExp(CANNOT_WRITE),
 ]
 const passes = (why: string): boolean => PASSING.some((pattern) => pattern.test(why))
 

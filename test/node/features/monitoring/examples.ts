@@ -114,6 +114,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'deleting-vm': known(vmWith({ deleting: true, why: 'its volumes are being stored' })),
   'silent-host': silentPeer(),
   'unknown-disks-folder': peer({ unknownDisksFolder: '/var/lib/godwit/disks' }),
+  'unwritable-host': peer({
+    writeFault: { kind: 'failing', why: '/var/lib/godwit: EROFS: read-only file system' },
+  }),
   'missing-pool': peer({
     poolFault: {
       pool: 'bulk',

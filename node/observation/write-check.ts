@@ -1,0 +1,52 @@
+/**
+ * Finds out whether this host can write to its data folder. An idle host may write nothing for minutes, so the check
+ * makes a write of its own, the probe. A failed write of a Raft log counts at once.
+ *
+ *   well ──a probe fails or hangs, or a log cannot be written──▶ faulty ──the probe and the logs succeed──▶ well
+ *
+ * Invariant: one probe runs at a time, so probes of a disk that hangs block only one thread.
+ */
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import { WRITE_HANG_MS, WRITE_PROBE_AGAIN_MS, WRITE_PROBE_MS } from '../../protocols/limits.ts'
+import type { WriteFault } from '../../protocols/telemetry/messages.ts'
+import type { HostFacts } from './history/host-facts.ts'
+
+const HANGING: WriteFault = {
+  kind: 'hanging',
+  why: `a write has not ended within ${WRITE_HANG_MS / 1_000} s`,
+}
+
+export class WriteCheck {
+  /** Why this host cannot write, or undefined while it can. */
+  fault: WriteFault | undefined
+  readonly #host: Pick<HostFacts, 'probeWrite'>
+  #startedMs = -Infinity
+  #isProbing = false
+  #probeFailure: Failure | undefined
+
+  constructor(host: Pick<HostFacts, 'probeWrite'>) {
+    this.#host = host
+  }
+
+  /** Starts a probe if one is due, and updates `fault`. Returns whether the kind of the fault has changed. */
+  tick(nowMs: number, logFailure: Failure | undefined): boolean {
+    const before = this.fault?.kind
+    const pauseMs = this.fault === undefined ? WRITE_PROBE_MS : WRITE_PROBE_AGAIN_MS
+    if (!this.#isProbing && nowMs - this.#startedMs >= pauseMs) this.#probe(nowMs)
+    const hangs = this.#isProbing && nowMs - this.#startedMs >= WRITE_HANG_MS
+    this.fault = hangs ? HANGING : faultOf(this.#probeFailure ?? logFailure)
+    return this.fault?.kind !== before
+  }
+
+  #probe(nowMs: number): void {
+    this.#startedMs = nowMs
+    this.#isProbing = true
+    this.#host.probeWrite((outcome) => {
+      this.#isProbing = false
+      this.#probeFailure = outcome.ok ? undefined : outcome.failure
+    })
+  }
+}
+
+const faultOf = (failure: Failure | undefined): WriteFault | undefined =>
+  failure && { kind: failure.code === 'DISK_FULL' ? 'full' : 'failing', why: describeFailure(failure) }
