@@ -54,6 +54,8 @@ type Ms = { readonly min: number; readonly max: number }
 class SimDisk {
   /** While set, every write fails with DISK_FULL. */
   full = false
+  /** While set, every write ends with this failure, and reads still work. */
+  readOnly: Failure | undefined
   /** While set, every call fails with this. */
   fail: Failure | undefined
   readonly world: World
@@ -90,7 +92,8 @@ class SimDisk {
     })
   }
 
-  protected refuseWhenFull(): void {
+  protected refuseUnwritable(): void {
+    if (this.readOnly !== undefined) throw new GodwitError(this.readOnly)
     if (this.full) throw new GodwitError({ code: 'DISK_FULL', path: this.name })
   }
 }
@@ -146,7 +149,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
       if (this.#held.has(id)) return
       if (unpackSync(id, frame, chunkBytes) === undefined)
         throw new GodwitError({ code: 'CHUNK_CORRUPT', chunk: id, from: 'its source' })
-      this.refuseWhenFull()
+      this.refuseUnwritable()
       // A simulated channel does not reuse its buffers, so the frame may be kept.
       this.#held.set(id, frame)
       this.#unsynced.push(id)
@@ -156,7 +159,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   put(packed: readonly Packed[], done: Done<void>): void {
     for (const { id } of packed) this.#holds.markUsed(id)
     this.answer(CHUNK_MS, done, () => {
-      this.refuseWhenFull()
+      this.refuseUnwritable()
       for (const { id, frame } of packed.filter(({ id }) => !this.#held.has(id))) {
         this.#held.set(id, frame)
         this.#unsynced.push(id)
@@ -171,7 +174,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
       done(loss === undefined ? outcome : failed(failureOf(loss.why)))
     }
     this.answer(SYNC_MS, told, () => {
-      this.refuseWhenFull()
+      this.refuseUnwritable()
       this.#unsynced = []
     })
   }
@@ -330,7 +333,7 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     this.answer(SYNC_MS, done, () => {
       const why = verifyManifest(manifest)
       if (why !== undefined) throw new GodwitError({ code: 'IMAGE_INVALID', path: manifest.image, why })
-      this.refuseWhenFull()
+      this.refuseUnwritable()
       this.#held.set(manifest.image, manifest)
       this.#damaged.delete(manifest.image)
     })
@@ -405,7 +408,7 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
       const manifest = buildManifest(size.bytes, size.chunkBytes, hashes)
       if (image !== undefined && manifest.image !== image)
         throw invalidImage(image, 'its Merkle root is another')
-      this.refuseWhenFull()
+      this.refuseUnwritable()
       this.#held.set(manifest.image, manifest)
       this.#damaged.delete(manifest.image)
       this.#drafts.delete(manifest.image)

@@ -131,6 +131,8 @@ type Shelf = Folder & {
    * written before.
    */
   isFull: boolean
+  /** The failure of writes while the file system is read-only. No disk can then be made or written. */
+  readOnly?: Failure | undefined
   /** A disk that is written is merged this often. */
   mergeMs: number
   /** How many disks of VMs, and of synchronous copies, have been merged. */
@@ -405,6 +407,7 @@ export class SimDisks implements Disks {
       if (this.unknownFolder() !== undefined) refuse(unknownFolderFailure(FOLDER))
       const source = sources[ready.length]
       if (source === undefined) return ready
+      if (this.#shelf.readOnly !== undefined) refuse(this.#shelf.readOnly)
       if (this.#shelf.isFull) refuse({ code: 'DISK_FULL', path: FOLDER })
       const base = yield* waitFor<Manifest>((done) => manifests.get(source.image, done))
       const ids = chunkIds(base)

@@ -24,7 +24,7 @@ import type { HostFacts } from '../node/observation/history/host-facts.ts'
 import { forwardsOf, type Listener } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
-import { ok } from '../protocols/outcome.ts'
+import { ok, failed } from '../protocols/outcome.ts'
 import type { Abilities, FailedCheck } from '../protocols/telemetry/messages.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
@@ -199,6 +199,7 @@ export class SimHost {
     const { cpus, memoryMiB, diskBytes } = this.terms
     this.#world.record(`host ${this.terms.name} starts its peer`)
     if (this.disks.shelf.isFull) this.#setFull(true)
+    if (this.disks.shelf.readOnly !== undefined) this.#setReadOnly(true)
     this.node = new Node(
       {
         identity: this.identity,
@@ -423,6 +424,22 @@ export class SimHost {
   }
 
   /**
+   * Makes the file system of the data folder read-only, which it stays across restarts.
+   * @returns A function that makes it writable again.
+   */
+  makeReadOnly(): () => void {
+    this.#setReadOnly(true)
+    return () => this.#setReadOnly(false)
+  }
+
+  #setReadOnly(isReadOnly: boolean): void {
+    const { name } = this.terms
+    this.#world.record(`host ${name}: its disk is ${isReadOnly ? 'read-only' : 'writable'}`)
+    this.store.fail = isReadOnly ? { code: 'IO', path: name, why: 'EROFS: read-only file system' } : undefined
+    for (const each of [this.chunks, this.manifests, this.disks.shelf]) each.readOnly = this.store.fail
+  }
+
+  /**
    * Reboots without the file system that has the disks, kept copies and synchronous copies.
    * @returns A function that reboots with that file system mounted.
    */
@@ -594,6 +611,10 @@ export class SimHost {
         totalBytes: diskBytes,
         freeBytes: this.disks.shelf.isFull ? 0 : Math.max(0, diskBytes - this.chunks.bytes()),
       }),
+      probeWrite: (done) => {
+        const { failure } = this.store
+        done(failure === undefined ? ok(undefined) : failed(failure))
+      },
       failedChecks: () => this.failedChecks,
       power: () => 'mains',
       capacity: () => ({ cpus, memoryMiB, diskBytes }),

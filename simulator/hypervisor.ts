@@ -357,6 +357,7 @@ export class SimHypervisor implements Guests {
     const disk = this.#diskOf(vm, slot)
     if (guest === undefined || disk === undefined || !isExecuting(guest)) return false
     if (isReadOnly(guest.machine.spec, slot) || lengthAt(disk, chunk) === 0) return false
+    if (this.#disks.shelf.readOnly !== undefined) return false
     if (this.#disks.shelf.isFull && !disk.written.has(chunk)) return false
     const whole = Buffer.alloc(lengthAt(disk, chunk))
     whole.set(content)

@@ -234,6 +234,7 @@ export class SimPairing {
       return SILENT
     const copy = there.#copies.get(vm)
     if (copy?.open?.session !== session) return 'its copy is closed'
+    if (there.#host.disks.shelf.readOnly !== undefined) return 'the disk of its copy is read-only'
     return there.isFull ? 'the disk of its copy is full' : (copy as Held & { open: object })
   }
 

@@ -49,6 +49,11 @@ export class SimStore implements Store {
     this.#seal = new Seal(this.#found, checked)
   }
 
+  /** The failure with which a write would end now, if any. */
+  get failure(): Failure | undefined {
+    return this.fail ?? (this.full ? { code: 'DISK_FULL', path: this.#name } : undefined)
+  }
+
   get damage(): readonly Damage[] {
     return this.#seal.damage
   }
@@ -94,7 +99,7 @@ export class SimStore implements Store {
     const merged = this.#waiting
     this.#waiting = []
     const durable = merged.some((each) => each.durable)
-    const failure = this.fail ?? (this.full ? { code: 'DISK_FULL' as const, path: this.#name } : undefined)
+    const { failure } = this
     if (failure === undefined) this.#unsynced.push(...merged.map(({ batch }) => this.#sealed(batch)))
     const ms = durable ? SYNC_MS.min + this.#random() * (SYNC_MS.max - SYNC_MS.min) : CACHE_MS
     this.#world.after(ms, () => this.#flushed(merged, durable, failure))

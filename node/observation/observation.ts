@@ -422,7 +422,7 @@ export class Observation {
       this.#reports.samples.set(this.#self, { value: own, atMs: clock.nowMs() })
       broadcast.publish(siteTopic(mesh, site), frameOfSample(own))
     }
-    // Measuring guests needs a thread for files, and a disk that hangs may block all of those threads.
+    // Guests are not measured while the disk hangs, because that could wait for the disk and hold the sample back.
     if (this.writes.fault?.kind === 'hanging') publishSample([])
     else drivers.guests.usage((usage) => publishSample(usage.ok ? usage.value : []))
   }

@@ -88,6 +88,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   'clock-1970': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(0) },
   'clock-2041': { weight: 0.5, isHarmless: true, strike: (host) => host.setDate(Date.UTC(2041, 0)) },
   'disk-full': { weight: 1, strike: (host) => host.fillDisk() },
+  'read-only': { weight: 1, strike: (host) => host.makeReadOnly() },
   unmounted: {
     weight: 1,
     strike: (host) => host.unmountDisks(),
