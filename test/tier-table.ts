@@ -43,6 +43,7 @@ const TABLE: Table = {
     'node/features/{background-work,balance/loop,hosts/inventory,jobs/restarts,monitoring/absences,placement/sites}',
     'node/features/vms/{acknowledged-commands,arriving-vms,lists,silent-hosts}',
     'node/observation/alerts/{delivery,targets}',
+    'node/observation/write-check',
     'node/toolkit/{namesakes,peer-names,resolver}',
     'pairs/simulated',
     'protocols/{membership/cluster,raft/timing,rate/delay-based-rate}',
@@ -54,7 +55,7 @@ const TABLE: Table = {
     '{drills,kvm,transfers,upgrade}/',
     'docs/commands',
     // Real peers for what other files test with fewer processes.
-    'e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup}',
+    'e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup,unwritable-host}',
     'lab/{lab,nat}',
     'migration/gateway/gateway',
     // Further cases of two recoveries of one log. rival-generations.test.ts, and the scenarios `recover` and `restore`, stay in CI.
