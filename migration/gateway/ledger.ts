@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { chunkCount, HASH_BYTES } from '../../storage/images/manifest.ts'
+import { writeAt } from '../../storage/files/system/full-writes.ts'
 
 /** The file name of the ledger in an import's folder. */
 export const CHUNKS = 'chunks'
@@ -50,7 +51,7 @@ export class Ledger {
     if (found.equals(head)) await file.read(hashes, 0, hashes.length, HEAD_BYTES)
     else {
       await file.truncate(0)
-      await file.write(head, 0, HEAD_BYTES, 0)
+      await writeAt(file, head, 0)
     }
     return new Ledger(file, bytes, hashes)
   }
@@ -68,7 +69,7 @@ export class Ledger {
   async set(index: number, entry: Entry): Promise<void> {
     const bytes = entry === 'absent' ? ABSENT : entry === 'zeros' ? ZEROS : entry
     this.#hashes.set(bytes, index * HASH_BYTES)
-    await this.#file.write(bytes, 0, HASH_BYTES, HEAD_BYTES + index * HASH_BYTES)
+    await writeAt(this.#file, bytes, HEAD_BYTES + index * HASH_BYTES)
   }
 
   /**

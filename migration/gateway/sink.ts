@@ -12,6 +12,7 @@ import { chunkLength } from '../../storage/images/manifest.ts'
 import { CHUNKS, Ledger } from './ledger.ts'
 import { type ThreadCalls, ownCopy } from '../../storage/files/workers/thread-calls.ts'
 import { isZeros } from '../../storage/zeros.ts'
+import { writeAt } from '../../storage/files/system/full-writes.ts'
 
 export type Sink = {
   readonly kind: 'store' | 'file'
@@ -145,11 +146,4 @@ async function openSparse(path: string, bytes: number): Promise<FileHandle> {
   const file = await open(path, 'r+')
   await file.truncate(bytes)
   return file
-}
-
-async function writeAt(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length;) {
-    const { bytesWritten } = await file.write(bytes, at, bytes.length - at, position + at)
-    at += bytesWritten
-  }
 }

@@ -12,6 +12,7 @@ import { errorEnvelope } from '../../endpoints/control/envelope.ts'
 import { MIB, refuse } from '../../vm/imports/foreign-vm.ts'
 import { Refused } from '../failures.ts'
 import { isZeros } from '../../../storage/zeros.ts'
+import { writeAt } from '../../../storage/files/system/full-writes.ts'
 
 /** An open temporary file. The peer can open the same file under `path`. */
 export type WorkFile = { readonly handle: FileHandle; readonly path: string }
@@ -49,8 +50,7 @@ export class WorkFiles {
       if (bavail - bytes.length / bsize < blocks * DISK_RESERVE_SHARE) throw this.#full()
     }
     try {
-      for (let at = 0; at < bytes.length;)
-        at += (await handle.write(bytes, at, bytes.length - at, position + at)).bytesWritten
+      await writeAt(handle, bytes, position)
     } catch (error) {
       throw ['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '') ? this.#full() : error
     }

@@ -32,6 +32,7 @@ import { serveMemory } from './transfer/memory-socket.ts'
 import { migrationOf, setCapabilities, usePlainStream } from './transfer/migration.ts'
 import { unlessAborted, within } from '../common/waits.ts'
 import type { OnProgress } from '../common/work.ts'
+import { writeAt } from '../../../storage/files/system/full-writes.ts'
 
 /** A save or load fails when no byte has passed to or from QEMU for this long. */
 const STALL_MS = 30_000
@@ -66,9 +67,7 @@ export async function saveMemory(
   let doneBytes = 0
   const writer = new MemoryImageWriter()
   const write = async (writes: readonly Write[]): Promise<void> => {
-    for (const { content, position } of writes)
-      for (let at = 0; at < content.length;)
-        at += (await file.write(content, at, content.length - at, position + at)).bytesWritten
+    for (const { content, position } of writes) await writeAt(file, content, position)
   }
   await setCapabilities(qmp, ['events'])
   await setCapabilities(qmp, ['pause-before-switchover', 'auto-converge'], false)

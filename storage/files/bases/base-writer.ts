@@ -23,12 +23,12 @@ import { rebuilt } from '../../images/patch.ts'
 import { rawFrame } from '../../images/raw-frame.ts'
 import { syncFolder } from '../system/durable.ts'
 import { readFully } from '../system/bad-sectors.ts'
-import { writeAt } from '../export/export.ts'
 import { type FrameKeys, frameKeys } from '../chunks/frame-keys.ts'
 import { type FramePlace, FramePlaces, IN_FILE, POSITION_BYTES } from '../chunks/frame-places.ts'
 import { HeldFiles } from '../in-place/held-files.ts'
 import { frameIn, HEADER_BYTES } from '../chunks/segment-frame.ts'
 import { pathOf } from '../chunks/segment-homes.ts'
+import { writeAt } from '../system/full-writes.ts'
 
 export type BaseOrder = DiskSize & {
   /** The number of chunks that are not all zeros. */

@@ -12,6 +12,7 @@ import { BLOCK_BYTES, toNullDevice } from '../../images/tar-header.ts'
 import { ByteStream, type Parts } from '../import/byte-stream.ts'
 import { entriesOf } from '../import/tar.ts'
 import type { Workspace } from './workspace.ts'
+import { writeAt } from '../system/full-writes.ts'
 
 export type Copy = { readonly digest: string; readonly size: number }
 
@@ -52,7 +53,7 @@ export async function copyTar(
   for (const position of devices) {
     const { buffer } = await file.read(Buffer.alloc(BLOCK_BYTES), { position })
     toNullDevice(buffer)
-    await file.write(buffer, { position })
+    await writeAt(file, buffer, position)
   }
   return copied
 }

@@ -1,5 +1,4 @@
 /** Writes an image as a raw file, or verifies all of its chunks. */
-import type { FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { free, giveBack } from '../../../protocols/buffers.ts'
@@ -17,6 +16,7 @@ import {
   pauseAfter,
 } from '../../images/manifest.ts'
 import { fileFailure, writeWhole } from '../system/durable.ts'
+import { writeAt } from '../system/full-writes.ts'
 
 export type ExportOptions = {
   /** Reports the bytes of the disk that are done, and the total. Chunks of zeros count as done. */
@@ -178,11 +178,4 @@ async function eachChunk(
   const fault = ended.find((each) => each.status === 'rejected')
   if (fault !== undefined) throw fault.reason
   if (doneBytes < bytes) onProgress?.(bytes, bytes)
-}
-
-export async function writeAt(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length;) {
-    const { bytesWritten } = await file.write(bytes, at, bytes.length - at, position + at)
-    at += bytesWritten
-  }
 }

@@ -24,7 +24,6 @@ import { chunkAt, chunkLength, type Manifest } from '../../images/manifest.ts'
 import type { DiskSize } from '../../images/merkle.ts'
 import { isZeros } from '../../zeros.ts'
 import type { NewRecord } from '../chunks/chunk-chains.ts'
-import { writeAt } from '../export/export.ts'
 import { type CollectionPorts, entriesIn, keepBases } from '../chunks/garbage-collection.ts'
 import { Claims, type Needed } from './claims.ts'
 import { type HeldFile, NO_FILE } from './held-files.ts'
@@ -36,6 +35,7 @@ import { locateChunks } from './overlaid-reads.ts'
 import type { OverlayFile } from './overlay-file.ts'
 import { inWorker, JOB_BYTES, type PackPool, WORKERS } from '../workers/pack-pool.ts'
 import { fileOf, type ChunkLocation } from '../chunks/segment-frame.ts'
+import { writeAt } from '../system/full-writes.ts'
 
 const MIB = 1024 ** 2
 /** The most bytes of changed blocks that wait in memory for the sync of their batch. */

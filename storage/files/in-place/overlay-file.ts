@@ -10,6 +10,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { ChangedExtent, Extent } from '../../images/image-reader.ts'
 import { readAround, readAt } from '../system/bad-sectors.ts'
+import { writeAt } from '../system/full-writes.ts'
 
 const MAGIC = 0x5146_49fb
 const AT = { version: 4, clusterBits: 20, bytes: 24, tables: 36, l1: 40, features: 76 }
@@ -150,7 +151,7 @@ export class OverlayFile implements AsyncDisposable {
       if (first === undefined || last === undefined || clusters.some(({ isUnreadable }) => isUnreadable))
         continue
       const empty = Buffer.alloc(last.entry - first.entry + this.#entryBytes)
-      await this.#file.write(empty, 0, empty.length, first.entry)
+      await writeAt(this.#file, empty, first.entry)
       for (const { offset } of clusters)
         if (offset > 0) unused.push({ start: offset, length: this.clusterBytes })
     }

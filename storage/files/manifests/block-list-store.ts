@@ -6,7 +6,7 @@
  * Before its first use in a process a list is verified against its checksum; afterwards it is read in parts. A damaged
  * list is removed, and made again later. Drafts that a crash left are removed when the store is opened.
  */
-import { closeSync, ftruncateSync, openSync, writeSync } from 'node:fs'
+import { closeSync, ftruncateSync, openSync } from 'node:fs'
 import { open, rename, unlink, type FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
@@ -28,6 +28,7 @@ import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../images/fingerp
 import { SketchBuilder, type Sketch } from '../../images/sketch.ts'
 import { isZeros } from '../../zeros.ts'
 import { fileFailure, namesIn, PARTIAL, syncFolder } from '../system/durable.ts'
+import { writeAt, writeAtSync } from '../system/full-writes.ts'
 
 const FILE = /^([0-9a-f]{64})\.blocks$/
 const DRAFT = /\.blocks\.[0-9-]+\.partial$/
@@ -100,7 +101,7 @@ class FileBlockLists implements BlockLists {
         attempt(() => {
           const block = (index * chunkBytes) / BLOCK_BYTES
           if (block >= BLOCK_LIST_BLOCKS_MAX) return
-          writeSync(opened(), fingerprints, 0, fingerprints.length, placeOf(block))
+          writeAtSync(opened(), fingerprints, placeOf(block))
           written.add(Math.floor(block / PART_BLOCKS))
         }),
       finish: ({ image, bytes }, done) =>
@@ -216,9 +217,9 @@ async function seal(
     }
     await eachPart(file, blocks, add, (part) => written.has(part))
     const tail = encodeListTail(sketching.sketch())
-    await file.write(tail, 0, tail.length, placeOf(blocks))
+    await writeAt(file, tail, placeOf(blocks))
     const head = encodeListHead({ image, blocks, sum })
-    await file.write(head, 0, head.length, 0)
+    await writeAt(file, head, 0)
     await file.sync()
   } finally {
     await file.close()

@@ -2,7 +2,6 @@
  * An incomplete manifest: a file in its final format (manifest-file.ts). Hashes arrive in any order; at the end the
  * tree is computed from the file, a group at a time. The store renames the file once all of it is on disk.
  */
-import { writeSync } from 'node:fs'
 import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
@@ -25,6 +24,7 @@ import { RunCount } from '../../images/runs.ts'
 import { isZeros } from '../../zeros.ts'
 import { fileFailure } from '../system/durable.ts'
 import { encodeHead, type ManifestHead, placesOf, readAt } from './manifest-file.ts'
+import { writeAtSync } from '../system/full-writes.ts'
 
 /**
  * The cached Merkle leaves of a group of zeros. Most groups of a large sparse disk are zeros, and this saves hashing 2
@@ -139,8 +139,7 @@ export class DraftFile {
 
   #write(bytes: Uint8Array, position: number): void {
     try {
-      for (let at = 0; at < bytes.length;)
-        at += writeSync(this.#file.fd, bytes, at, bytes.length - at, position + at)
+      writeAtSync(this.#file.fd, bytes, position)
     } catch (error) {
       throw new GodwitError(fileFailure(error, this.path), { cause: error })
     }

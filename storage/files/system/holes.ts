@@ -2,6 +2,7 @@
 import type { FileHandle } from 'node:fs/promises'
 import { isZeros } from '../../zeros.ts'
 import type { ByteStream } from '../import/byte-stream.ts'
+import { writeAt } from './full-writes.ts'
 
 const PART_BYTES = 1024 * 1024
 
@@ -20,7 +21,7 @@ export async function writeWithHoles(
     await before?.(parts)
     const length = await stream.readInto(part)
     if (length === 0) break
-    if (!isZeros(part, 0, length)) await file.write(part, 0, length, at)
+    if (!isZeros(part, 0, length)) await writeAt(file, part.subarray(0, length), at)
     at += length
   }
   await file.truncate(at)

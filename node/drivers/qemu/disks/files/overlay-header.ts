@@ -6,6 +6,7 @@
 import { open } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { GodwitError } from '../../../../../protocols/errors.ts'
+import { writeAt } from '../../../../../storage/files/system/full-writes.ts'
 
 const MAGIC = 0x5146_49fb
 /** The header, its extensions and the name of the base lie in the first cluster, which has at least this size. */
@@ -91,14 +92,14 @@ export async function setRawBacking(path: string, base: string): Promise<void> {
   const sector = Buffer.alloc(SECTOR_BYTES)
   await file.read(sector, 0, SECTOR_BYTES, 0)
   const place = NAME_PLACES.find((each) => BigInt(each) !== sector.readBigUInt64BE(AT.baseOffset)) as number
-  await file.write(base, place)
+  await writeAt(file, Buffer.from(base), place)
   await file.datasync()
   sector.writeBigUInt64BE(BigInt(place), AT.baseOffset)
   sector.writeUInt32BE(Buffer.byteLength(base), AT.baseLength)
   // The format name is replaced in place, because both `raw` and `qcow2` take 8 bytes with their padding.
   sector.writeUInt32BE('raw'.length, formatAt + 4)
   sector.fill(0, formatAt + 8, formatAt + 16).write('raw', formatAt + 8)
-  await file.write(sector, 0, SECTOR_BYTES, 0)
+  await writeAt(file, sector, 0)
   await file.datasync()
 }
 

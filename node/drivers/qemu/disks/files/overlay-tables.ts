@@ -12,10 +12,10 @@
 import type { Stats } from 'node:fs'
 import { type FileHandle, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { writeAt } from '../../../../../storage/files/export/export.ts'
 import { roomOf } from '../../../../../storage/files/system/sparse-files.ts'
 import { chunkCount, type Manifest, nextContent } from '../../../../../storage/images/manifest.ts'
 import { spareBytes } from '../../../common/host-files.ts'
+import { writeAt } from '../../../../../storage/files/system/full-writes.ts'
 
 export const CLUSTER_BYTES = 128 * 1024
 /** An extended L2 entry has the offset of its cluster, and two bits for each subcluster. */
