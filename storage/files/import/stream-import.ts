@@ -120,7 +120,7 @@ async function storeChunks(
         into.set(content.subarray(position - start, position - start + into.length))
         return Promise.resolve()
       }
-      newBytes += await runJob(
+      const addedBytes = await runJob(
         {
           disk: { bytes: start + content.length, chunkBytes, draft },
           job: Array.from({ length: Math.ceil(content.length / chunkBytes) }, (_, i) => first + i),
@@ -131,6 +131,7 @@ async function storeChunks(
         stores,
         inProgress,
       )
+      newBytes += addedBytes
       const { doneBytes, totalBytes } = progress?.() ?? { doneBytes: 0, totalBytes: 0 }
       onProgress?.(doneBytes === 0 ? bytes : doneBytes, totalBytes)
     }
