@@ -28,7 +28,7 @@ export async function openContent(
     if (id === undefined || cache.has(index)) return cache.get(index)
     const frame = await toPromise<Uint8Array>((done) => chunks.read(id, done, 'any')).catch(
       (error: unknown) => {
-        const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
+        const isMissing = error instanceof GodwitError && error.failure.code === 'CHUNK_MISSING'
         throw isMissing ? new GodwitError({ code: 'CHUNK_MISSING', image, chunks: 1 }) : error
       },
     )

@@ -27,7 +27,7 @@ export async function exportImage(
   const { path, format } = to
   const hold = chunks.hold()
   try {
-    const pipe = await connectPipe(path, options.signal)
+    using pipe = await connectPipe(path, options.signal)
     if (pipe === undefined && format === 'raw') return await materialise(manifest, chunks, path, options)
     const missing = options.standIn ? 0 : await countMissing(manifest, chunks)
     if (missing > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing })

@@ -52,11 +52,12 @@ export async function openPipe(
 export async function connectPipe(
   path: string,
   signal: AbortSignal | undefined,
-): Promise<{ send(parts: Parts): Promise<void> } | undefined> {
+): Promise<(Disposable & { send(parts: Parts): Promise<void> }) | undefined> {
   const named = parsePipePath(path)
   if (named === undefined) return undefined
   const socket = await connected(named.socket)
   return {
+    [Symbol.dispose]: () => void socket.end(),
     async send(parts) {
       try {
         await pipeline(Readable.from(framed(parts)), socket, signal === undefined ? {} : { signal })
