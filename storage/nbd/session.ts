@@ -73,10 +73,10 @@ function* options({ at, bytes, send }: Served): Parser<void> {
   for (;;) {
     yield head
     const option = head.readUInt32BE(8)
-    const data = Buffer.alloc(head.readUInt32BE(12))
-    if (head.toString('latin1', 0, 8) !== OPTION_MAGIC || data.length > OPTION_BYTES_MAX)
+    const length = head.readUInt32BE(12)
+    if (head.toString('latin1', 0, 8) !== OPTION_MAGIC || length > OPTION_BYTES_MAX)
       throw nbdFault(at, 'a garbled option')
-    yield data
+    yield Buffer.alloc(length)
     if (option === OPTION.GO) {
       send(optionReply(option, REPLY.INFO, Buffer.concat([u16(INFO.EXPORT), u64(bytes), u16(FLAGS)])))
       return send(optionReply(option, REPLY.ACK))
