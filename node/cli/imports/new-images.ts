@@ -2,7 +2,7 @@
  * The images that one `vm import` makes. Invariant: they keep their names only if the VM is created.
  *
  * A command that is killed, or whose terminal closes, cannot remove them. So a detached shell, the guard, waits for
- * this process to end, and then runs the cleanup commands that it was given.
+ * this process to end, and then removes the images of the jobs that it was given.
  */
 import { spawn } from 'node:child_process'
 import type { Writable } from 'node:stream'
@@ -14,9 +14,14 @@ import { readByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 
-/** The guard's shell script. Its input needs no quoting, because the only variable parts are image names and job ids. */
-const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
-echo "$lines" | while read -r line; do "$@" $line </dev/null; done`
+/**
+ * The guard's shell script. Each line of its input has a job's id and the name of that job's image. It removes the name
+ * only if the job has succeeded, because another command may have taken the name otherwise.
+ */
+export const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
+echo "$lines" | while read -r job name; do
+  { "$@" job cancel "$job"; "$@" job watch "$job" && "$@" image rm "$name" --yes; } </dev/null
+done`
 
 /** How long to wait for a killed peer to start again. */
 const RESTART_MS = 60_000
@@ -66,7 +71,7 @@ export class NewImages {
         this.#session.get('image.import', { ...terms, name, path, project }, START_MS),
       )
       this.#job = job
-      this.#guard.write(`job cancel ${job}\nimage rm ${name} --yes\n`)
+      this.#guard.write(`${job} ${name}\n`)
       // The name is recorded before the job ends, because a job whose peer crashes may already have named its image.
       this.#names.push(name)
       try {
