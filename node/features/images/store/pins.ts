@@ -10,7 +10,9 @@ import type { Store } from '../../../../storage/store.ts'
 
 export class Pins {
   readonly #store: Store
+  /** The pins that are on disk. */
   readonly #pins: Map<ImageId, Pin>
+  readonly #writing = new Set<Pin>()
 
   constructor(store: Store) {
     this.#store = store
@@ -18,31 +20,31 @@ export class Pins {
   }
 
   has(image: ImageId): boolean {
-    return this.#pins.has(image)
+    return this.#pins.has(image) || this.#writing.values().some((pin) => pin.image === image)
   }
 
   list(): Pin[] {
-    return [...this.#pins.values()]
+    return [...this.#pins.values(), ...this.#writing]
   }
 
   /** Pins an image. The pin takes effect at once, so that the image is not deleted while the pin is written to disk. */
   pin(pin: Pin, done: Done<void>): void {
     if (this.#pins.has(pin.image)) return done(ok(undefined))
-    if (this.#pins.size >= PINS_MAX)
+    if (this.#pins.size + this.#writing.size >= PINS_MAX)
       return done(failed({ code: 'USAGE', why: `there are ${PINS_MAX} pins on this peer already` }))
-    this.#pins.set(pin.image, pin)
+    this.#writing.add(pin)
     this.#store.write([pinOp(pin)], true, (outcome) => {
-      if (!outcome.ok && this.#pins.get(pin.image) === pin) this.#pins.delete(pin.image)
+      this.#writing.delete(pin)
+      if (outcome.ok) this.#pins.set(pin.image, pin)
       done(outcome)
     })
   }
 
   /** Unpins an image. The image stays protected until the pin is deleted from disk. */
   unpin(image: ImageId, done: Done<void>): void {
-    const pin = this.#pins.get(image)
-    if (pin === undefined) return done(ok(undefined))
+    if (!this.has(image)) return done(ok(undefined))
     this.#store.write([unpinOp(image)], true, (outcome) => {
-      if (outcome.ok && this.#pins.get(image) === pin) this.#pins.delete(image)
+      if (outcome.ok) this.#pins.delete(image)
       done(outcome)
     })
   }
