@@ -31,6 +31,8 @@ export function* checkName(context: Context, name: string, replaces: boolean): R
 
 /** Returns the feature level that a group needs for the name, or `undefined` if the name is invalid. */
 function levelOfName(name: string, replaces: boolean): number | undefined {
+  // The log of every release finds a name such as `constructor` in any catalog, and would store a broken version for it.
+  if (name in Object.prototype) return undefined
   const command = { kind: 'image-name', name, image: '0'.repeat(64), bytes: 0, dataBytes: 0 } as const
   try {
     return levelOf(siteCommand, siteCommand.encode({ ...command, ...(replaces && { replaces }) }))
@@ -41,7 +43,10 @@ function levelOfName(name: string, replaces: boolean): number | undefined {
 
 const invalidName = (name: string): Failure => ({
   code: 'USAGE',
-  why: `${name} cannot be the name of an image: use a-z, 0-9 and . _ -, and begin and end with a letter or digit`,
+  why:
+    name in Object.prototype
+      ? `${name} is a reserved word: choose another name for the image`
+      : `${name} cannot be the name of an image: use a-z, 0-9 and . _ -, and begin and end with a letter or digit`,
 })
 
 export const IMAGE_NAMES = {
