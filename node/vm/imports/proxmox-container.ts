@@ -74,5 +74,6 @@ function addCard(vm: ForeignVm, key: string, config: Settings): void {
     kind: bridge ? 'bridge' : undefined,
     mac: card.take('hwaddr'),
     vlan: numberIn(`${key}.tag`, card.take('tag')),
+    trunks: card.take('trunks'),
   })
 }
