@@ -26,11 +26,13 @@ export function kindOf(link: Link): LinkKind {
   return busy(link) >= 0.7 ? 'busy' : busy(link) >= 0.1 ? 'used' : 'idle'
 }
 
-/** Formats a link's load, such as `41 of 50 Mbit/s`. */
-export const load = (link: Link): string =>
-  link.limit === null || rateOf(link) < QUIET_BITS
-    ? 'idle'
-    : `${rate(rateOf(link)).replace(/\D+$/, '')} of ${rate(link.limit)}`
+/** Formats a link's load, such as `41 of 50 Mbit/s` or `500 kbit/s of 50 Mbit/s`. */
+export function load(link: Link): string {
+  if (link.limit === null || rateOf(link) < QUIET_BITS) return 'idle'
+  const limit = rate(link.limit)
+  const unit = limit.replace(/^[\d.]+/, '')
+  return `${rate(rateOf(link)).replace(unit, '')} of ${limit}`
+}
 
 const lostPart = (loss: number): string =>
   measured(loss === 0 || loss >= 0.01 ? Math.round(100 * loss) : (100 * loss).toFixed(1), '%')
