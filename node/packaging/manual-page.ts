@@ -25,7 +25,7 @@ ${entry('/etc/godwit/config.yaml', 'configuration; godwit config show lists all 
 
 function commandEntry(command: Command): string {
   const words = (command.arguments ?? []).map(({ name, optional }) => (optional ? `[${name}]` : name))
-  const options = (command.options ?? []).map(({ flags }) => flags.replace(/^-\\w, /, ''))
+  const options = (command.options ?? []).map(({ flags }) => flags.replace(/^-\w, /, ''))
   const more = options.length === 0 ? '' : ` Options: ${options.join('; ')}.`
   return entry(['godwit', command.name, ...words].join(' '), `${command.summary}.${more}`)
 }

@@ -30,7 +30,7 @@ export type Fault = {
 export const SECOND = 1_000_000
 export const seconds = (dice: Random, most: number): number =>
   Math.round(SECOND * (0.01 + most * dice() * dice()))
-export const inS = (us: number): string => `for ${(us / SECOND).toFixed(2)} s`
+export const inS = (us: number): string => `${(us / SECOND).toFixed(2)} s`
 export const numbers = (hosts: readonly Host[]): number[] => hosts.map(({ number }) => number)
 export const pickHost = ({ hosts }: Stage, dice: Random): Host => dice.pick(hosts)
 export const pickGroup = ({ groups }: Stage, dice: Random): Group =>
