@@ -94,7 +94,13 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
         httpProblem = text
       },
       access: (token) =>
-        accessWith(token, config.http.tokens, agreement.mesh.state, ports.secrets, ports.clock.wallMs()),
+        accessWith(
+          token,
+          config.http.tokens,
+          agreement.mesh.state,
+          ports.secrets,
+          node.context.observation.time().nowMs,
+        ),
       unready: node.unready,
       metrics: (done, ofMesh) =>
         node.context.ports.load(

@@ -7,6 +7,7 @@ import { GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId } from '../protocols/ids.ts'
 import { type Backup, type Opened, type Opening, silentPlace } from '../storage/backup/backups.ts'
 import { unusable } from '../storage/backup/objects.ts'
+import { inOrder } from '../storage/backup/order.ts'
 import { type Drill, noRepository } from '../storage/backup/repository.ts'
 import { keyIn } from '../storage/backup/sealing.ts'
 import type { Manifest } from '../storage/images/manifest.ts'
@@ -38,9 +39,7 @@ export class SimPlaces {
 
   /** Returns the backups in a repository, oldest first. */
   backupsIn(place: string): Backup[] {
-    return [...(this.repositories.get(place)?.records.values() ?? [])].sort(
-      (a, b) => a.point.atMs - b.point.atMs,
-    )
+    return inOrder([...(this.repositories.get(place)?.records.values() ?? [])])
   }
 
   /**

@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { elapsedMs } from '../../protocols/dates.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import { roomOf } from '../../storage/files/system/sparse-files.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
@@ -41,7 +42,7 @@ export class PendingImports {
     for (const id of await readdir(this.folder)) {
       const path = join(this.folder, id)
       const changed = await Promise.all([path, join(path, CHUNKS)].map(changedMs))
-      if (Date.now() - Math.max(...changed) > ABANDONED_MS) await this.delete(id)
+      if (elapsedMs(Math.max(...changed), Date.now()) > ABANDONED_MS) await this.delete(id)
       if (!without.has(id))
         for await (const hashes of readEntries(join(path, CHUNKS))) marked.addHashes(hashes)
     }

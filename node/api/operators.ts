@@ -38,19 +38,19 @@ const SPONSORED: ReadonlySet<string> = new Set([
 ])
 
 export function operatorsOf(context: Context): Operators {
-  const { agreement, bugs, config, ports } = context
+  const { agreement, bugs, config, observation } = context
   const state = (): MeshState => agreement.mesh.state
   const { peer: self } = config.identity
   const operatorOf = (id: PeerId) => {
     const known = state().operators?.[id]
-    return known?.endsMs && known.endsMs < ports.clock.wallMs() ? undefined : known
+    return known?.endsMs && known.endsMs < observation.time().nowMs ? undefined : known
   }
   return {
     isWanted: () =>
       Object.keys(state().operators ?? {}).length > 0 ||
       Object.values(state().tokens).some(
         ({ expiresMs, issuer, operator }) =>
-          operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
+          operator === true && issuer === self && expiresMs > observation.time().nowMs,
       ),
     nameOf: (id) => operatorOf(id)?.name,
     rightsOf: (id) => describeRights(state().operators?.[id]?.rights ?? ALL_RIGHTS),

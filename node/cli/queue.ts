@@ -4,6 +4,7 @@
  */
 import { must } from '../../protocols/outcome.ts'
 import { parseDuration } from '../base/duration.ts'
+import { msOfUlid } from '../base/ulid.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
 import type { NewSpec } from '../vm/spec.ts'
 import type { OptionRow } from './command.ts'
@@ -41,8 +42,9 @@ export async function queueFor(
     parseDuration(expires ?? '7d') || usage(`--expires ${expires}: write a duration: 30m, 12h, 7d`)
   if (session.has('force') || session.has('now')) usage('--force and --now cannot be queued')
   if (name === undefined) return undefined
-  const { asOf, value } = await session.ask('queue.look', { name, images }, session.timeoutOr(LOOK_MS))
-  return value.waiting && { ...value.waiting, expiresMs: Date.parse(asOf) + forMs }
+  const { value } = await session.ask('queue.look', { name, images }, session.timeoutOr(LOOK_MS))
+  // The id has the time by most peers' clocks, which also judge the expiry.
+  return value.waiting && { ...value.waiting, expiresMs: msOfUlid(value.waiting.id) + forMs }
 }
 
 /** Signs and queues a command, and prints its job. */

@@ -49,17 +49,17 @@ export async function restoreAll(
   return exit === 0 && lost.length > 0 ? PARTIAL : exit
 }
 
-/** Returns the newest backup of each machine, unless a later VM has taken its name at its site. */
+/** Returns the newest backup of each machine, unless a later VM has taken its name at its site. `backups` has the oldest first. */
 function lastOfEach(backups: readonly BackupView[]): BackupView[] {
   const machines = [...Map.groupBy(backups, ({ vm }) => machineOf(vm)).values()].map((own) => ({
-    since: (own[0] as BackupView).at,
+    since: backups.indexOf(own[0] as BackupView),
     last: own.at(-1) as BackupView,
   }))
   const byName = Map.groupBy(machines, ({ last }) => `${last.site}/${last.name}`)
   return [...byName.values()].flatMap((namesakes) =>
     namesakes
       .map(({ last }) => last)
-      .filter((last) => !last.site || !namesakes.some(({ since }) => since > last.at)),
+      .filter((last) => !last.site || !namesakes.some(({ since }) => since > backups.indexOf(last))),
   )
 }
 

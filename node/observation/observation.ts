@@ -29,8 +29,9 @@ import type { Vms } from '../reconcile/vms.ts'
 import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { fleetReports } from '../state/site-fleets.ts'
+import { isTrusted } from '../state/site-rights.ts'
 import { Tasks } from '../base/tasks.ts'
-import { clockAheadMs } from '../base/clock-difference.ts'
+import { clockAheadMs, type MeshTime, meshTime, type PeerClock } from '../base/clock-difference.ts'
 import type { HostFacts } from './history/host-facts.ts'
 import type { Routers } from '../drivers/network/router.ts'
 import type { Counters } from './counters.ts'
@@ -349,17 +350,31 @@ export class Observation {
    * known.
    */
   clockAheadMs(): number | undefined {
+    return clockAheadMs(
+      this.#ports.clock.wallMs(),
+      this.#clocksOf(() => true),
+    )
+  }
+
+  /** Returns the time by most peers' clocks. Limited sites have no say, because they could prolong tokens and rights. */
+  time(): MeshTime {
+    const { state } = this.#deps.agreement.mesh
+    const clocks = this.#clocksOf((peer) => peer in state.peers && isTrusted(state, peer))
+    return meshTime(this.#ports.clock.wallMs(), clocks)
+  }
+
+  #clocksOf(isWanted: (peer: PeerId) => boolean): PeerClock[] {
     const { clock } = this.#ports
     const { samples, digests } = this.#reports
     const some = <T>(reports: Map<string, T>): Iterable<T> => reports.values().take(CLOCKS_MAX)
     const others = new Map(
-      [...some(samples), ...some(digests)].flatMap(({ value: { author, wallMs }, atMs }) =>
-        author === this.#self || wallMs === undefined
+      [...some(digests), ...some(samples)].flatMap(({ value: { author, wallMs }, atMs }) =>
+        author === this.#self || wallMs === undefined || !isWanted(author)
           ? []
           : [[author, { wallMs, ageMs: clock.nowMs() - atMs }] as const],
       ),
     )
-    return clockAheadMs(clock.wallMs(), [...others.values()])
+    return [...others.values()]
   }
 
   /** Returns the versions of godwit on the peers of this site, the most common first. */

@@ -28,7 +28,7 @@ type Parts = {
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
   readonly guests: Pick<Guests, 'update' | 'extractUserData'>
   readonly routing: { update(): void }
-  readonly observation: Pick<Observation, 'clockAheadMs' | 'liveness' | 'updateMembers'>
+  readonly observation: Pick<Observation, 'clockAheadMs' | 'liveness' | 'time' | 'updateMembers'>
 }
 
 const UPKEEP_MS = 2_000
@@ -132,8 +132,14 @@ export class Upkeep {
    * this too.
    */
   #updateJoinListener(): void {
-    const { bugs, groups } = this.#parts
-    updateJoinListener({ agreement: groups.agreement, bugs, config: this.#config, ports: this.#ports })
+    const { bugs, groups, observation } = this.#parts
+    updateJoinListener({
+      agreement: groups.agreement,
+      bugs,
+      config: this.#config,
+      observation,
+      ports: this.#ports,
+    })
   }
 
   #updateLimits(): void {

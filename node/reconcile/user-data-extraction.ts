@@ -3,6 +3,7 @@
  * (node/vm/withheld-user-data.ts explains why).
  */
 import type { Clock } from '../../protocols/clock.ts'
+import { elapsedMs } from '../../protocols/dates.ts'
 import { USER_DATA } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
@@ -31,7 +32,7 @@ export const withholds = ({ mesh, site }: Pick<Agreement, 'mesh' | 'site'>): boo
 export function deleteUnusedUserData({ agreement, clock, userData, vms }: UserDataDependencies): void {
   for (const { vm, atMs } of userData.found) {
     const isUsed = vms.grantOf(vm) !== undefined || agreement.site.state.vms[vm] !== undefined
-    if (!isUsed && clock.wallMs() - atMs > UNUSED_MS) userData.remove(vm, () => {})
+    if (!isUsed && elapsedMs(atMs, clock.wallMs()) > UNUSED_MS) userData.remove(vm, () => {})
   }
 }
 

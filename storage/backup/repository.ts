@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { isPostdated } from '../../protocols/dates.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { imageId, name as siteName } from '../../protocols/ids.ts'
 import { point } from '../../protocols/points.ts'
@@ -27,6 +28,7 @@ import {
   type Objects,
   unusable,
 } from './objects.ts'
+import { inOrder } from './order.ts'
 import type { IndexCache } from './pack-index.ts'
 import { encrypting, PLAIN, type Sealer } from './sealing.ts'
 
@@ -57,6 +59,11 @@ export const backup = record({
   images: list(storedImage, 256),
   /** The time at which the backup was stored, by the clock of the peer that wrote it. */
   storedMs: count,
+  /**
+   * The backup's place in the order of backups (order.ts). It is absent in records of older releases, and in the backup
+   * of a point that existed before.
+   */
+  position: optional(count),
   /** The number of bytes that this backup added to the repository. */
   addedBytes: count,
   /**
@@ -145,6 +152,8 @@ export type Listing = {
   readonly backups: readonly Backup[]
   /** Names of records that are damaged. */
   readonly unreadable: readonly string[]
+  /** The ids of the points, if there are any, that are dated after their records were written by the repository's clock. */
+  readonly postdated?: readonly string[]
 }
 
 /**
@@ -162,20 +171,22 @@ export async function readBackups(repository: Repository, vm?: string): Promise<
         unreadable.push(name)
       }),
   )
-  const backups = read.filter((each) => each !== undefined).sort((a, b) => a.point.atMs - b.point.atMs)
-  return { backups, unreadable }
+  const backups = inOrder(read.filter((each) => each !== undefined))
+  const writtenMs = new Map(listed.map(({ changedMs, name }) => [name, changedMs]))
+  const postdated = backups
+    .filter((each) => isPostdated(each.point.atMs, writtenMs.get(nameOf(each)) ?? Infinity))
+    .map((each) => each.point.id)
+  return { backups, unreadable, ...(postdated.length > 0 && { postdated }) }
 }
 
 /**
- * Returns a VM's newest backup, judged by the ids of its recovery points. Returns `undefined` if the VM has no backup,
- * or that record is damaged.
+ * Returns the backup on which the patches of `next` are based: the VM's previous backup, judged by the ids of the
+ * points. A wrong choice only costs space. Returns `undefined` if the VM has no backup, or that record is damaged.
  */
-export async function readLastBackup(repository: Repository, vm: string): Promise<Backup | undefined> {
-  const names = (await repository.objects.list(`points/${vm}/`)).map(({ name }) => name)
-  const last = names
-    .filter((name) => RECORD.test(name))
-    .sort()
-    .at(-1)
+export async function readLastBackup(repository: Repository, next: Named): Promise<Backup | undefined> {
+  const listed = await repository.objects.list(`points/${next.point.vm}/`)
+  const names = listed.flatMap(({ name }) => (RECORD.test(name) ? name : [])).sort()
+  const last = names.findLast((name) => name <= nameOf(next)) ?? names.at(-1)
   return last === undefined ? undefined : readRecord(repository, last, backup).catch(ifDamaged)
 }
 

@@ -60,10 +60,7 @@ export async function save(
       for (const { base, frame, id } of (await batches.shift()) ?? []) await packer.add(id, frame, base)
   }
   try {
-    const [index, last] = await Promise.all([
-      readIndex(repository),
-      readLastBackup(repository, order.point.vm),
-    ])
+    const [index, last] = await Promise.all([readIndex(repository), readLastBackup(repository, order)])
     const reader = { repository, index }
     const added = new IdSet()
     let doneBytes = 0

@@ -3,14 +3,13 @@ import { createPrivateKey, createPublicKey, hkdfSync, type KeyObject, sign, veri
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type Hypercore from 'hypercore'
+import { CLOCK_SET_MS } from '../../protocols/dates.ts'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import { JOURNAL_SCAN_MAX, JOURNAL_TAIL_MAX } from '../../protocols/limits.ts'
 import type { JournalEntry, JournalQuery } from '../journal.ts'
 import { entryCodec, linkIn, truncate } from './entries.ts'
 import { openCore } from './remote-core.ts'
 
-/** A timestamp before this date means that the host's clock was not set yet, as on a host without a clock battery. */
-const CLOCK_SET_MS = Date.UTC(2025, 0)
 const READ_AHEAD = 64
 
 export const pathOf = (folder: string, boot: number): string => join(folder, String(boot).padStart(8, '0'))

@@ -10,6 +10,7 @@
  */
 import { mkdir, rm } from 'node:fs/promises'
 import type Hypercore from 'hypercore'
+import { elapsedMs } from '../../protocols/dates.ts'
 import { failureOf } from '../../protocols/errors.ts'
 import {
   JOURNAL_AGE_MS_MAX,
@@ -167,7 +168,7 @@ class BootJournal implements HypercoreJournal {
     const { length } = core
     let first = Math.max(this.#kept.first, length - JOURNAL_ENTRIES_MAX)
     const isOld = async (index: number): Promise<boolean> =>
-      ((await entryAt(core, index))?.atMs ?? 0) < nowMs - JOURNAL_AGE_MS_MAX
+      elapsedMs((await entryAt(core, index))?.atMs ?? 0, nowMs) > JOURNAL_AGE_MS_MAX
     // The newest JOURNAL_TAIL_MAX entries are kept whatever their age, because the clock may be wrong.
     while (first + TRIM_ENTRIES + JOURNAL_TAIL_MAX < length && (await isOld(first + TRIM_ENTRIES)))
       first += TRIM_ENTRIES
@@ -251,7 +252,7 @@ async function dropOld(folder: string, boots: readonly number[]): Promise<void> 
     const isOver = at < boots.length - JOURNAL_BOOTS_KEPT + 1
     const isOld = async (core: Hypercore): Promise<boolean> => {
       const last = core.length === 0 ? undefined : await entryAt(core, core.length - 1)
-      return last !== undefined && last.atMs > 0 && last.atMs < Date.now() - JOURNAL_AGE_MS_MAX
+      return last !== undefined && elapsedMs(last.atMs, Date.now()) > JOURNAL_AGE_MS_MAX
     }
     if (!isOver && !(await withCore(pathOf(folder, boot), isOld).catch(() => false))) return
     await rm(pathOf(folder, boot), { recursive: true })

@@ -27,6 +27,8 @@ import {
 import { eventOf, inOrder, merged, type PeerEvent, RecentEvents } from './recent-events.ts'
 
 export type EventQuery = {
+  /** The present time. Events that a wrong clock has dated long after it count as the oldest. */
+  readonly nowMs?: number
   /** The cache key of the `wanted` filter. Queries with the same key must select the same events. */
   readonly key: string
   readonly limit: number
@@ -150,24 +152,30 @@ export class EventHistory {
 
   /** Returns the newest events that match, in the order in which they happened. */
   *find(query: EventQuery): Routine<PeerEvent[]> {
-    const { limit, sinceMs, wanted } = query
+    const { limit, nowMs, sinceMs, wanted } = query
     const recent = yield* this.load()
-    const found = inOrder(recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)))
+    const found = inOrder(
+      recent.all().filter((event) => event.entry.atMs >= sinceMs && wanted(event)),
+      nowMs,
+    )
     const whole = found.filter(({ entry }) => entry.atMs >= recent.wholeSinceMs)
     if (whole.length >= limit || sinceMs >= recent.wholeSinceMs) return found.slice(-limit)
     const older = yield* this.#findOlder(query, recent.wholeSinceMs)
     const once = new Map([...older, ...found].map((event) => [event.id, event]))
-    return inOrder([...once.values()]).slice(-limit)
+    return inOrder([...once.values()], nowMs).slice(-limit)
   }
 
-  *#findOlder({ key, limit, sinceMs, wanted }: EventQuery, untilMs: number): Routine<readonly PeerEvent[]> {
+  *#findOlder(
+    { key, limit, nowMs, sinceMs, wanted }: EventQuery,
+    untilMs: number,
+  ): Routine<readonly PeerEvent[]> {
     if (untilMs !== this.#olderUntilMs) this.#older.clear()
     this.#olderUntilMs = untilMs
     const name = `${sinceMs} ${limit} ${key}`
     const known = this.#older.get(name)
     if (known !== undefined) return known
     const journals = yield* this.#read(limit, { sinceMs }, wanted)
-    const older = inOrder(journals.flat()).slice(-limit)
+    const older = inOrder(journals.flat(), nowMs).slice(-limit)
     if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
     return older
   }

@@ -2,6 +2,7 @@
  * The newest events that a peer knows of, in the order in which it learned of them: its own when they happen, those of other peers when
  * copies of their journals arrive, which may be hours later.
  */
+import { compareDates } from '../../../protocols/dates.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
 import { eventId, type JournalEntry } from '../../../storage/journal.ts'
@@ -14,9 +15,11 @@ export const eventOf = (peer: PeerId, entry: JournalEntry): PeerEvent => ({
   entry,
 })
 
-/** Sorts events by their peers' clocks, and events of the same millisecond by their sequence numbers. */
-export const inOrder = (events: readonly PeerEvent[]): PeerEvent[] =>
-  events.toSorted((a, b) => a.entry.atMs - b.entry.atMs || (a.entry.n ?? 0) - (b.entry.n ?? 0))
+/** Sorts events by their peers' clocks, and events of the same millisecond by their sequence numbers. Events that are dated long after `nowMs` come first. */
+export const inOrder = (events: readonly PeerEvent[], nowMs = Infinity): PeerEvent[] =>
+  events.toSorted(
+    (a, b) => compareDates(a.entry.atMs, b.entry.atMs, nowMs) || (a.entry.n ?? 0) - (b.entry.n ?? 0),
+  )
 
 /**
  * Merges lists by time while keeping the order within each list, so that a clock that was set back does not reorder a

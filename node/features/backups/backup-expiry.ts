@@ -4,6 +4,7 @@
  * Invariants: the newest backup and all snapshots always stay. Ages count back from the newest backup and not from now,
  * so nothing expires while no backups are made.
  */
+import { elapsedMs } from '../../../protocols/dates.ts'
 import type { WallTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { lifetimeMs } from '../../vm/protection.ts'
@@ -67,13 +68,28 @@ export function overdue(backups: readonly Backup[]): Backup[] {
 }
 
 /**
- * Returns the backups that the retention rule `keep` does not retain.
+ * Returns the backups that the retention rule `keep` does not retain. A backup whose date is in doubt ages no other
+ * backup. It counts as no older than the next backup with a sound date, and gets the longest lifetime of the rule.
  * @param backups The backups of one VM, oldest first.
+ * @param doubted The ids of the points whose dates are in doubt.
  */
-export function unkept(backups: readonly Backup[], keep: string): Backup[] {
-  const newestMs = backups.at(-1)?.point.atMs ?? 0
-  return backups.filter(
-    ({ point: { atMs, snapshot } }, at) =>
-      snapshot === undefined && newestMs - atMs > lifetimeMs(keep, atMs, backups[at - 1]?.point.atMs),
-  )
+export function unkept(backups: readonly Backup[], keep: string, doubted?: ReadonlySet<string>): Backup[] {
+  const sound = backups.filter(({ point }) => !doubted?.has(point.id))
+  const expired: Backup[] = []
+  let ageMs = 0
+  for (const backup of backups.toReversed()) {
+    const { atMs, snapshot } = backup.point
+    const index = sound.indexOf(backup)
+    if (index >= 0) ageMs += timeBetween(backup, sound[index + 1] ?? backup)
+    const beforeMs = index > 0 ? sound[index - 1]?.point.atMs : undefined
+    if (snapshot === undefined && ageMs > lifetimeMs(keep, atMs, beforeMs)) expired.unshift(backup)
+  }
+  return expired
+}
+
+/** Returns the time between two backups. A schedule's own count of time limits it, because that count never jumps. */
+function timeBetween(earlier: Backup, later: Backup): number {
+  const datedMs = elapsedMs(earlier.point.atMs, later.point.atMs)
+  if (earlier.schedule === undefined || later.schedule === undefined) return datedMs
+  return Math.min(datedMs, Math.abs(later.schedule.runMs - earlier.schedule.runMs))
 }

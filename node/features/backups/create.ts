@@ -8,11 +8,14 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
+import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, type Routine, spawn, waitFor } from '../../base/routine.ts'
+import type { Named } from '../../rpc/call.ts'
 import { ask } from '../../toolkit/ask.ts'
 import type { Job, JobResult } from '../../toolkit/jobs/runner.ts'
 import { homeNameOf } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
+import { isSameMachine } from '../../vm/twins.ts'
 import { findPoint } from '../points/catalog.ts'
 import type { Order } from '../points/host/capturer.ts'
 import { capturePhase, captureSoon, describePoint, fetchPoint, usePoint } from '../points/point-jobs.ts'
@@ -41,8 +44,10 @@ export const BACKUP_CREATION = {
     if (params.point === undefined && atMs === undefined) {
       const vm = yield* requireVm(context, name)
       return yield* startVmJob(context, 'backup', vm, function* (job) {
+        const earlier = yield* predecessors(context, path, vm)
         const point = yield* capture(context, job, vm.id, params.freeze)
-        return describeBackup(yield* write(context, job, path, { point }), path)
+        const position = positionAfter(earlier, point)
+        return describeBackup(yield* write(context, job, path, { point, position }), path)
       })
     }
     const found = yield* findPoint(context, name, params)
@@ -56,6 +61,14 @@ export const BACKUP_CREATION = {
   'backup.capture': (context, { params }) =>
     captureSoon(context, undefined, params.name, orderOf(params.freeze)),
 } satisfies Handlers
+
+/** Returns the backups that a VM's next backup follows. Its first backup follows those of its twins and namesakes. */
+export function* predecessors(context: Context, place: string, vm: Named): Routine<readonly Backup[]> {
+  const own = yield* repositoryAt(context, place).list(vm.id)
+  if (own.backups.length > 0) return own.backups
+  const { backups } = yield* repositoryAt(context, place).list()
+  return backups.filter(({ point }) => point.name === vm.name || isSameMachine(point.vm, vm.id))
+}
 
 const orderOf = (freeze = true): Order => ({ cause: 'backup', keepMs: POINT_KEEP_MS, moment: { freeze } })
 
@@ -104,7 +117,7 @@ export function* write(
   context: Context,
   job: Job,
   place: string,
-  terms: Pick<Backup, 'point' | 'schedule'>,
+  terms: Pick<Backup, 'point' | 'position' | 'schedule'>,
 ): Routine<Backup> {
   const storedMs = Math.round(context.ports.clock.wallMs())
   const site = homeNameOf(context, terms.point.vm)

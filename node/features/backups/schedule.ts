@@ -11,6 +11,7 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
+import { positionAfter } from '../../../storage/backup/order.ts'
 import { attempt, attemptIsolated, ownRunner, type Routine, sleep, spawn } from '../../base/routine.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
@@ -24,7 +25,7 @@ import { reportingTo } from '../points/point-jobs.ts'
 import { lastScheduled, nextMs, overdue, scheduleAfter } from './backup-expiry.ts'
 import { startVmJob, taskOf } from './backup-jobs.ts'
 import { type DueTurn, msOf } from './backup-turns.ts'
-import { capture, describeBackup, write } from './create.ts'
+import { capture, describeBackup, predecessors, write } from './create.ts'
 import { drill } from './drill.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context, Handlers } from './context.ts'
@@ -138,9 +139,10 @@ function dueInMs(
 /** Starts a backup job and waits for its end. Fails if the job fails. */
 function* runBackupJob(context: Context, subject: DueTurn, earlier: readonly Backup[]): Routine {
   const vm = yield* requireVm(context, subject.vm)
+  const followed = earlier.length > 0 ? earlier : yield* predecessors(context, subject.rule.to, vm)
   const backup: { end?: Outcome<JobResult> } = {}
   yield* startVmJob(context, 'backup', vm, (job) =>
-    reportingTo((end) => (backup.end = end), backUp(context, job, subject, earlier)),
+    reportingTo((end) => (backup.end = end), backUp(context, job, subject, followed)),
   )
   while (backup.end === undefined) yield* sleep(JOB_LOOK_MS)
   must(backup.end)
@@ -150,12 +152,13 @@ function* backUp(
   context: Context,
   job: Job,
   subject: DueTurn,
-  earlier: readonly Backup[],
+  followed: readonly Backup[],
 ): Routine<JobResult> {
+  const earlier = followed.filter(({ point }) => point.vm === subject.vm)
   const { every, keep = DEFAULT_BACKUP_KEEP, to } = subject.rule
   const schedule = scheduleAfter(earlier, msOf(every), keep, Math.round(context.ports.clock.wallMs()))
   const point = yield* capture(context, job, subject.vm)
-  const made = yield* write(context, job, to, { point, schedule })
+  const made = yield* write(context, job, to, { point, position: positionAfter(followed, point), schedule })
   const pruned = yield* attempt(prune(context, job, to, overdue([...earlier, made])))
   if (pruned.ok) return describeBackup(made, to)
   const why = `the backup was made, but old ones were not pruned: ${describeFailure(pruned.failure)}`

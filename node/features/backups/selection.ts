@@ -5,11 +5,14 @@
  *
  * Invariant: `site/name` never means a backup of another site's VM, nor one whose site is unknown.
  */
+import { CLOCK_SET_MS, CLOCK_SLACK_MS, isPostdated } from '../../../protocols/dates.ts'
 import { siteIdOfVm, type VmId } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
+import { comparePoints } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import type { Routine } from '../../base/routine.ts'
 import { listed } from '../../base/text.ts'
+import { msOfUlid } from '../../base/ulid.ts'
 import type { FoundVm, Named } from '../../rpc/call.ts'
 import type { Choice } from '../../rpc/operations/points.ts'
 import { projectOf } from '../../state/projects.ts'
@@ -17,6 +20,7 @@ import { CHOICES_MAX, findVm, fullNameOf, homeNameOf, reportedVms, splitName } f
 import { searchVm } from '../../toolkit/resolver.ts'
 import { isCreatedAfter, isSameMachine, machineOf } from '../../vm/twins.ts'
 import { choose } from '../points/catalog.ts'
+import { ambiguousDates } from '../points/choice-by-date.ts'
 import { repositoryAt } from './repository.ts'
 import type { Context } from './context.ts'
 
@@ -116,7 +120,7 @@ function ofNamedVm(
     refuse({ code: 'NOT_FOUND', what: WHAT, name: typed, check })
   }
   const renamed = site === undefined ? saved.filter((vm) => wasNamesakeElsewhere(vm, name, vms)) : []
-  if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(vms)))
+  if (renamed.length === 0 && (vms.every((vm) => own.includes(vm)) || isSuccession(all, vms)))
     return backupsIn(all, vms)
   if (own.length > 0 && site !== undefined) return backupsIn(all, own)
   // This site's VMs are listed first. The error suggests its first choice, which must not lead an operator to another
@@ -139,10 +143,24 @@ export function* chooseBackup(context: Context, all: readonly Backup[], asked: A
   const isNewest = asked.point === undefined && asked.atMs === undefined
   const candidates = isNewest && own.length > 0 ? own : found
   const points = candidates.map(({ point }) => ({ ...point, bytes: 0, role: 'backup', holders: [] }))
-  const chosen = choose({ name: asked.name, points, missing: [] }, asked)
+  const nowMs = context.observation.time().latestMs
+  if (isNewest) checkNewest(candidates, nowMs)
+  const chosen = choose({ name: asked.name, points, missing: [], nowMs }, asked)
   if (chosen.ok) return found.find(({ point }) => point.id === chosen.value.id) as Backup
   const { failure } = chosen
   refuse(failure.code === 'NO_POINT' ? { ...failure, place: asked.path } : failure)
+}
+
+/** Fails if the last backup has no recorded position, and its date leaves open whether another backup is newer. */
+function checkNewest(backups: readonly Backup[], nowMs: number): void {
+  const { point: last, position } = backups.at(-1) as Backup
+  if (position !== undefined) return
+  const rival = backups.findLast(({ point }) =>
+    point.vm === last.vm
+      ? point.atMs > last.atMs + CLOCK_SLACK_MS || comparePoints(point, last) > 0
+      : point.atMs < CLOCK_SET_MS || isPostdated(last.atMs, nowMs),
+  )
+  if (rival !== undefined) refuse(ambiguousDates([last, rival.point]))
 }
 
 /**
@@ -159,9 +177,11 @@ export function* findBackup(context: Context, asked: Asked): Routine<Chosen> {
   const { backups, unreadable } = yield* repositoryAt(context, asked.path).list()
   const backup = yield* chooseBackup(context, backups, asked)
   const { id, vm } = backup.point
+  // Only the date in its id tells the age of a damaged record. If that date or the backup's is wrong, it may be newer.
+  const isAhead = isPostdated(backup.point.atMs, context.observation.time().latestMs)
   const newer = unreadable.find((record) => {
     const [, of = '', point = ''] = record.split('/')
-    return isSameMachine(of, vm) && point > id
+    return isSameMachine(of, vm) && (point > id || isAhead || msOfUlid(point) < CLOCK_SET_MS)
   })
   if (newer !== undefined && asked.point === undefined && asked.atMs === undefined) {
     const why = `${newer} has changed; --point ${id} names the one before it`
@@ -213,14 +233,14 @@ function isEarlierSelf(vm: Saved, present: FoundVm): boolean {
   return vm.id === present.id || (!vm.exists && !isForkElsewhere && isSameMachine(vm.id, present.id))
 }
 
-function isSuccession(vms: readonly Saved[]): boolean {
+function isSuccession(all: readonly Backup[], vms: readonly Saved[]): boolean {
   // If a VM's site is unknown, the id of the site that created it is used. The VM's id contains that id, but not the
   // site's name.
   const owners = new Set(
     vms.map(({ id, newest, site }) => `${site || siteIdOfVm(id)} ${projectOf(newest.point)}`),
   )
   const follows = (vm: Saved, before: Saved): boolean =>
-    !before.exists && vm.backups.every(({ point }) => point.atMs >= before.newest.point.atMs)
+    !before.exists && all.indexOf(vm.backups[0] as Backup) > all.indexOf(before.newest)
   return owners.size === 1 && vms.slice(1).every((vm, at) => follows(vm, vms[at] as Saved))
 }
 

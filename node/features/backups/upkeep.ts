@@ -1,4 +1,5 @@
 /** Implements the commands on a whole backup repository: opening it, `backup list`, `backup verify` and `backup prune`. */
+import { misdated } from '../../../protocols/dates.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import type { Backup, Listing, Named } from '../../../storage/backup/backups.ts'
 import type { Routine } from '../../base/routine.ts'
@@ -49,15 +50,19 @@ export const BACKUP_UPKEEP = {
     const { dryRun, path } = params
     const repository = repositoryAt(context, path)
     const listing = yield* repository.list()
-    const chosen = yield* unwanted(context, listing, params)
+    const { chosen, spared = [] } = yield* unwanted(context, listing, params)
+    const doubts = spared.length > 0 && {
+      misdated: `a clock was wrong, so these backups stay longer: ${listed(spared.map(describe))}; --point deletes one`,
+    }
     const deleted = chosen.length === 0 ? 'none' : `${chosen.length}: ${listed(chosen.map(describe))}`
     const left = String(listing.backups.length + listing.unreadable.length - chosen.length)
     return yield* startJob(context, { kind: 'backup-prune', subject: path }, function* (job) {
-      if (dryRun) return { wouldDelete: deleted, left }
+      if (dryRun) return { wouldDelete: deleted, left, ...doubts }
       yield* repository.forget(chosen)
       const swept = yield* repository.sweep(taskOf(job))
       const note = swept?.areVersionsKept === true && { note: KEPT_VERSIONS }
-      if (swept !== undefined) return { deleted, left, freedBytes: String(Math.max(0, swept.bytes)), ...note }
+      if (swept !== undefined)
+        return { deleted, left, freedBytes: String(Math.max(0, swept.bytes)), ...note, ...doubts }
       const why = `another job uses it, so no space was freed; ${chosen.length} backups were deleted`
       refuse({ code: 'BACKUP_PLACE', place: path, why, next: `godwit backup prune ${path}, later` })
     })
@@ -77,23 +82,32 @@ export function* verify(context: Context, job: Job, place: string, listing: List
   refuse({ code: 'BACKUP_DAMAGED', place, why })
 }
 
+/** Returns the backups that a prune deletes, and in `spared` the remaining backups whose dates are in doubt. */
 function* unwanted(
   context: Context,
-  { backups, unreadable }: Listing,
+  { backups, postdated, unreadable }: Listing,
   { keep, name, path, point }: Params<'backup.prune'>,
-): Routine<Described[]> {
+): Routine<{ chosen: Described[]; spared?: Backup[] }> {
   const misread = whyMisread({ keep })
   if (misread !== undefined) refuse({ code: 'USAGE', why: misread })
   if (point !== undefined) {
     if (name === undefined || keep !== undefined)
       refuse({ code: 'USAGE', why: '--point needs a VM, and takes no --keep' })
     const [, vm, id] = unreadable.find((record) => record.endsWith(`/${point}`))?.split('/') ?? []
-    if (vm !== undefined && id !== undefined) return [{ point: { vm, id, name } }]
-    return [yield* chooseBackup(context, backups, { name, path, point })]
+    if (vm !== undefined && id !== undefined) return { chosen: [{ point: { vm, id, name } }] }
+    return { chosen: [yield* chooseBackup(context, backups, { name, path, point })] }
   }
   const found = name === undefined ? backups : yield* ofOneVm(context, backups, { name, path })
-  if (keep === undefined) return []
-  return [...Map.groupBy(found, (each) => each.point.vm).values()].flatMap((own) => unkept(own, keep))
+  if (keep === undefined) return { chosen: [] }
+  const { earliestMs } = context.observation.time()
+  const byVm = [...Map.groupBy(found, (each) => each.point.vm).values()]
+  const doubted = new Set(postdated)
+  for (const own of byVm) {
+    const points = own.map((each) => each.point).filter(({ id }) => !doubted.has(id))
+    for (const { id } of misdated(points, earliestMs)) doubted.add(id)
+  }
+  const chosen = byVm.flatMap((own) => unkept(own, keep, doubted))
+  return { chosen, spared: found.filter((each) => doubted.has(each.point.id) && !chosen.includes(each)) }
 }
 
 type Described = Named & Pick<Backup, 'site'> & { readonly point: { readonly name: string } }

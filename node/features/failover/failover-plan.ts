@@ -13,8 +13,8 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { TAKE_MS } from '../../../protocols/limits.ts'
-import { must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
-import type { Point } from '../../../protocols/points.ts'
+import { failed, must, ok, type Outcome, refuse, refuseIf } from '../../../protocols/outcome.ts'
+import { comparePoints, type Point } from '../../../protocols/points.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { boundTo, type Circumstances, placeMember } from '../../placement/groups.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -42,6 +42,7 @@ import { learnHosts } from '../placement/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../placement/reachable-hosts.ts'
 import { sleeperFor } from '../placement/sleep-placement.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from '../points/catalog.ts'
+import { ambiguousDates, misdatedPoints } from '../points/choice-by-date.ts'
 import { listedVms } from '../vms/list.ts'
 import { withoutUnableHosts } from './able-host.ts'
 import { askHomePeers, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
@@ -235,11 +236,20 @@ function chooseSource(
     const named = copies.find(({ id }) => id === order.point)
     return named === undefined ? point : ok(named)
   }
+  if (!point.ok && point.failure.code !== 'NO_POINT') return point
   const allowed = copies.filter(({ atMs }) => atMs <= (order.atMs ?? Infinity))
   const armed = allowed.find(({ holders }) => holders[0]?.peer === armedAt)
-  const newer = allowed.filter(({ atMs }) => !point.ok || atMs > point.value.atMs)
-  const copy = armed ?? newer.toSorted((a, b) => b.atMs - a.atMs)[0]
-  return copy === undefined ? point : ok(copy)
+  if (armed !== undefined) return ok(armed)
+  // Each copy is made from a new point, so the order of those points is the order of the copies.
+  const copy = allowed.toSorted((a, b) => comparePoints(a, b) || a.atMs - b.atMs).at(-1)
+  if (copy === undefined) return point
+  if (!point.ok || comparePoints(copy, point.value) > 0 || copy.copyOf?.id === point.value.id) return ok(copy)
+  // Only the clocks of two hosts tell whether the copy still received writes after the point was made.
+  const isDoubted =
+    misdatedPoints(catalog.points, catalog.nowMs).has(point.value) ||
+    misdatedPoints([copy.copyOf ?? copy, copy], catalog.nowMs).has(copy)
+  if (isDoubted) return failed(ambiguousDates([copy, point.value]))
+  return copy.atMs > point.value.atMs ? ok(copy) : point
 }
 
 export const hostAnswers = (context: Context, name: string, host: PeerId): Failure => ({

@@ -2,9 +2,11 @@
  * Lists the jobs of the whole mesh. Each peer is asked for its own jobs. One peer of each site adds the site's plans,
  * and the jobs of its neighbours that it knows from gossip.
  */
+import { compareDates } from '../../../protocols/dates.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { JOB_PAGE_LENGTH_MAX, JOBS_LISTED_MAX } from '../../../protocols/limits.ts'
 import { attempt, parallel, type Routine } from '../../base/routine.ts'
+import { msOfUlid } from '../../base/ulid.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -59,7 +61,10 @@ export function* gatherJobs(context: Context, subject?: string): Routine<Answer<
     silent.push(peer)
   })
   const missing = silent.map((peer) => uniqueNameOf(context, peer))
-  const kept = [...jobs.values()].toSorted(newestFirst)
+  const { latestMs } = context.observation.time()
+  const kept = [...jobs.values()].toSorted(
+    (a, b) => compareDates(msOfUlid(b.id), msOfUlid(a.id), latestMs) || newestFirst(a, b),
+  )
   const shown = kept.filter(
     ({ state }, at) => at < JOBS_LISTED_MAX || state === 'running' || state === 'pending',
   )

@@ -3,6 +3,7 @@
  * that token was used or revoked. A joining peer thus learns why it is refused, and gets its answer again if the first
  * answer was lost.
  */
+import { isPostdated } from '../../../protocols/dates.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { FIRST_RELEASE_LEVEL, FLEETS, REPEATED_JOINS } from '../../../protocols/features.ts'
 import { newSiteId, type PeerId } from '../../../protocols/ids.ts'
@@ -11,8 +12,10 @@ import { type Done, refuse, refuseIf } from '../../../protocols/outcome.ts'
 import type { NodeConfig } from '../../base/config/node-config.ts'
 import type { Bugs } from '../../base/events/bugs.ts'
 import type { Routine } from '../../base/routine.ts'
+import { msOfUlid, timeOfUlid } from '../../base/ulid.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { ADDRESSES_MAX } from '../../cluster/peers/self-report.ts'
+import type { Observation } from '../../observation/observation.ts'
 import type { Ports } from '../../ports.ts'
 import type { Admission } from '../../state/mesh-commands/admissions.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
@@ -25,6 +28,7 @@ type Issuer = {
   readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh' | 'proposeSite' | 'site'>
   readonly bugs: Bugs
   readonly config: Pick<NodeConfig, 'identity' | 'signers'>
+  readonly observation: Pick<Observation, 'time'>
   readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
 }
 
@@ -40,7 +44,7 @@ export function updateJoinListener(issuer: Issuer): void {
       (token) =>
         admitsWith(token, config.identity.peer) &&
         token.operator !== true &&
-        token.expiresMs > ports.clock.wallMs(),
+        token.expiresMs > issuer.observation.time().nowMs,
     )
   if (open) listenForJoins(issuer, () => {})
   else ports.joinListener.close()
@@ -54,6 +58,15 @@ export const admitsWith = (
 export function listenForJoins(issuer: Issuer, done: Done<unknown>): void {
   const runner = issuer.bugs.runner('a join')
   issuer.ports.joinListener.open((from, hello, reply) => runner.run(admit(issuer, from, hello), reply), done)
+}
+
+/** Returns the time by which a token's expiry is judged. Fails if the token is dated in the future, because its age is then unknown. */
+export function admissionMs({ agreement, observation }: Issuer, tokenId: string): number {
+  const { nowMs } = observation.time()
+  if (agreement.mesh.state.tokens[tokenId]?.state !== 'open' || !isPostdated(msOfUlid(tokenId), nowMs))
+    return nowMs
+  const why = `the token is dated ${timeOfUlid(tokenId)}, but the clock of its issuer shows ${new Date(nowMs).toISOString()}`
+  refuse({ code: 'USAGE', why, next: 'timedatectl on that peer; if its clock is right, godwit token create' })
 }
 
 function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWelcome> {
@@ -78,7 +91,7 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
     kind: 'admit',
     tokenId: hello.tokenId,
     secretHash,
-    nowMs: ports.clock.wallMs(),
+    nowMs: admissionMs(issuer, hello.tokenId),
     peer: from,
     peerName: hello.name,
     siteName: hello.site,

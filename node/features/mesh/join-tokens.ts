@@ -19,7 +19,7 @@ import { findCurrent, proposeMesh, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh } from '../../toolkit/lookup.ts'
 import { listenForJoins } from './join-listener.ts'
 import { showTokens } from './show.ts'
-import { newToken } from './viewer-tokens.ts'
+import { newToken, tokenCleanupMs } from './viewer-tokens.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -62,6 +62,7 @@ export function* createJoinToken(
   yield* proposeMesh(context, {
     kind: 'token-create',
     ...made,
+    nowMs: tokenCleanupMs(context),
     siteName: site,
     ...(limited !== undefined && agreement.mesh.level >= SITE_RIGHTS && { limited }),
     ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),

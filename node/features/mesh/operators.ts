@@ -16,8 +16,9 @@ import { projectNamed } from '../../state/projects.ts'
 import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
 import { proposeMesh, retryOutdated, tryToCatchUp } from '../../toolkit/logs.ts'
 import { findInMesh, namingPeers } from '../../toolkit/lookup.ts'
+import { admissionMs } from './join-listener.ts'
 import { agreedAge } from './show.ts'
-import { expiryText, newToken } from './viewer-tokens.ts'
+import { expiryText, newToken, tokenCleanupMs } from './viewer-tokens.ts'
 import type { Context, Handlers } from './context.ts'
 
 /** The request with which an operator's machine redeems its token. `secret` is hex-encoded. */
@@ -42,6 +43,7 @@ export const OPERATORS = {
     yield* proposeMesh(context, {
       kind: 'token-create',
       ...made,
+      nowMs: tokenCleanupMs(context),
       siteName: '',
       makesRoom: true,
       operator: true,
@@ -69,7 +71,7 @@ export function* admitOperator(context: Context, operator: PeerId, login: Login)
   const { config, ports } = context
   const { name, secret, tokenId } = login
   const secretHash = ports.secrets.hash(Buffer.from(secret, 'hex'))
-  const nowMs = ports.clock.wallMs()
+  const nowMs = admissionMs(context, tokenId)
   yield* proposeMesh(context, { kind: 'operator-admit', tokenId, secretHash, nowMs, operator, name })
   return { mesh: config.identity.mesh, peers: placesOf(context) }
 }
@@ -107,11 +109,11 @@ function* setRights(context: Context, asked: Params<'operator.set'>): Routine<Op
  * longer.
  */
 function endOf(
-  { agreement: { mesh }, ports }: Context,
+  { agreement: { mesh }, observation }: Context,
   { forMs, sponsor = '' }: Pick<Params<'operator.set'>, 'forMs' | 'sponsor'>,
 ): { endsMs?: number } {
   const ownMs = mesh.state.operators?.[sponsor]?.endsMs || Infinity
-  const endsMs = Math.min(ownMs, forMs ? Math.floor(ports.clock.wallMs()) + forMs : Infinity)
+  const endsMs = Math.min(ownMs, forMs ? observation.time().nowMs + forMs : Infinity)
   if (endsMs < Infinity) refuseIf(mesh.lacks(SITE_RIGHTS))
   else if (forMs === undefined || mesh.level < SITE_RIGHTS) return {}
   return { endsMs: endsMs < Infinity ? endsMs : 0 }

@@ -6,6 +6,7 @@
 import { timingSafeEqual } from 'node:crypto'
 import { SITE_RIGHTS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
+import { TOKENS_MAX } from '../../../protocols/limits.ts'
 import type { TokenRule } from '../../base/config/node-config.ts'
 import { hasEnded, type MeshState } from '../../state/mesh.ts'
 import { proposeMesh } from '../../toolkit/logs.ts'
@@ -32,8 +33,8 @@ type Order = { readonly expiryMs?: number | undefined; readonly sponsor?: string
  * Creates a token of any role, and returns its secret with the fields that the mesh's log stores. Without `expiryMs`
  * the token does not expire. It never outlasts the rights of its sponsor, the operator who asked for it.
  */
-export function newToken({ agreement, config, ports }: Context, { expiryMs, sponsor }: Order) {
-  const nowMs = ports.clock.wallMs()
+export function newToken({ agreement, config, observation, ports }: Context, { expiryMs, sponsor }: Order) {
+  const { nowMs } = observation.time()
   const id = newUlid(nowMs, ports.dice)
   const secret = ports.secrets.make()
   const sponsorMs = agreement.mesh.state.operators?.[sponsor ?? '']?.endsMs || Infinity
@@ -48,6 +49,15 @@ export function newToken({ agreement, config, ports }: Context, { expiryMs, spon
     issuer: config.identity.peer,
     ...(sponsor !== undefined && agreement.mesh.level >= SITE_RIGHTS && { sponsor }),
   }
+}
+
+/**
+ * Returns the time by which `token-create` deletes expired tokens. A clock that no other peer confirms deletes tokens
+ * only when the new token needs their room.
+ */
+export function tokenCleanupMs({ agreement, observation }: Context): number {
+  const { confirmedMs, earliestMs } = observation.time()
+  return Object.keys(agreement.mesh.state.tokens).length < TOKENS_MAX ? confirmedMs : earliestMs
 }
 
 export const expiryText = (expiresMs: number): string =>

@@ -21,6 +21,7 @@ import {
   uniqueNameOf,
 } from '../../toolkit/lookup.ts'
 import { requireVm } from '../../toolkit/resolver.ts'
+import { pointAt } from './choice-by-date.ts'
 import type { Holding } from './host/holdings.ts'
 import { askFreed } from './room.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -43,6 +44,8 @@ export type Catalog = {
   readonly points: readonly Found[]
   /** The names of the peers that did not answer. */
   readonly missing: readonly string[]
+  /** The present time. A point with a later date comes from a wrong clock. */
+  readonly nowMs: number
 }
 
 /** The failures that mean that a holder has the point, but denies this site access to it. */
@@ -118,12 +121,13 @@ export function* findPoints(context: Context, typed: string, snapshots: boolean)
   const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')
   if (!owner.ok) refuse(!vm.ok && owner.failure.code === 'NOT_FOUND' ? vm.failure : owner.failure)
   const { id, name } = owner.value
-  return { vm: id, name, points: withLineages(points.filter((each) => each.vm === id)), missing }
+  const nowMs = context.observation.time().latestMs
+  return { vm: id, name, nowMs, points: withLineages(points.filter((each) => each.vm === id)), missing }
 }
 
 type Question = { readonly name: string; readonly snapshots: boolean }
 
-function* askHolders(context: Context, question: Question): Routine<Omit<Catalog, 'name'>> {
+function* askHolders(context: Context, question: Question): Routine<Pick<Catalog, 'missing' | 'points'>> {
   const { config, observation } = context
   const peers = [...new Set([config.identity.peer, ...observation.liveness.awake()])]
   const connected = new Set([config.identity.peer, ...observation.liveness.reached()])
@@ -181,7 +185,7 @@ function* readPages(context: Context, peer: PeerId, question: Question): Routine
 }
 
 /** Chooses a point by snapshot name or id, or by time. The default is the newest point. */
-export function choose({ missing, name, points }: Catalog, { atMs, point }: Choice): Outcome<Found> {
+export function choose({ missing, name, nowMs, points }: Catalog, { atMs, point }: Choice): Outcome<Found> {
   const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
   if (point !== undefined) {
     const id = point.toUpperCase()
@@ -193,8 +197,9 @@ export function choose({ missing, name, points }: Catalog, { atMs, point }: Choi
     if (found.ok || found.failure.code !== 'NOT_FOUND') return found
     return failed({ code: 'NO_POINT', vm: name, which: `named ${point}`, ...silent })
   }
-  const found = points.findLast((each) => each.atMs <= (atMs ?? Infinity))
-  if (found !== undefined) return ok(found)
+  const found = atMs === undefined ? ok(points.at(-1)) : pointAt(points, atMs, nowMs)
+  if (!found.ok) return found
+  if (found.value !== undefined) return ok(found.value)
   const [oldest] = points
   const which = oldest && `as old as ${iso(atMs ?? 0)}: its oldest is of ${iso(oldest.atMs)}`
   return failed({ code: 'NO_POINT', vm: name, which: which ?? 'yet', ...silent })

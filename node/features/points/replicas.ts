@@ -7,6 +7,7 @@ import type { Params } from '../../rpc/operations.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { find, PREFIX_MIN, theOne } from '../../toolkit/lookup.ts'
+import { misdatedPoints } from './choice-by-date.ts'
 import { demandProof, PROOFS } from './proofs.ts'
 import type { Context, Handlers } from './context.ts'
 
@@ -23,7 +24,7 @@ export const REPLICAS = {
   *'replica.delete'(context, { params }) {
     const named = viewsOf(context).map((each) => ({ ...each, id: each.vm }))
     const { vm } = must(find('replica', params.name, named, ''))
-    const chosen = unwanted(replicasOf(context, vm), params)
+    const chosen = unwanted(replicasOf(context, vm), params, context.observation.time().latestMs)
     if (chosen.length === 0)
       refuse({ code: 'NO_POINT', vm: params.name, which: 'before that time here, but for the newest' })
     const view = viewOf(context, chosen)
@@ -34,9 +35,14 @@ export const REPLICAS = {
   },
 } satisfies Handlers
 
-function unwanted(all: Point[], { beforeMs, point }: Params<'replica.delete'>): Point[] {
-  if (point === undefined)
-    return beforeMs === undefined ? all : all.slice(0, -1).filter(({ atMs }) => atMs < beforeMs)
+function unwanted(all: Point[], { beforeMs, point }: Params<'replica.delete'>, nowMs: number): Point[] {
+  if (point === undefined) {
+    if (beforeMs === undefined) return all
+    // A replica whose date is in doubt is deleted only if a later replica is old enough.
+    const doubted = misdatedPoints(all, nowMs)
+    const last = all.findLastIndex((each) => each.atMs < beforeMs && !doubted.has(each))
+    return all.slice(0, -1).filter((each, at) => at <= last && (each.atMs < beforeMs || doubted.has(each)))
+  }
   const typed = point.toUpperCase()
   const isTyped = ({ id }: Point): boolean =>
     typed.length >= PREFIX_MIN && (id.startsWith(typed) || id.endsWith(typed))

@@ -81,7 +81,7 @@ function* describe(
   const { config, ports } = context
   const { site, vm } = target
   const earlier = queuedFor(context, target)
-  const id = newUlid(ports.clock.wallMs(), ports.dice)
+  const id = newUlid(context.observation.time().earliestMs, ports.dice)
   const known = {
     mesh: config.identity.mesh,
     id,

@@ -8,6 +8,7 @@ import { FLEETS } from '../../../protocols/features.ts'
 import { QUEUED_LENGTH_MAX, QUEUED_MS_MAX, REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
+import { msOfUlid, timeOfUlid } from '../../base/ulid.ts'
 import type { Opened } from '../../reconcile/host-secrets.ts'
 import { OPERATIONS, type Params } from '../../rpc/operations.ts'
 import { QUEUE_OPERATIONS } from '../../rpc/operations/queue.ts'
@@ -36,7 +37,7 @@ export const QUEUE_ORDERS = {
     const { dryRun, expiresMs, id, method, project, vm } = params
     refuseIf(agreement.mesh.lacks(FLEETS))
     commandOf(params)
-    if (expiresMs > ports.clock.wallMs() + QUEUED_MS_MAX)
+    if (expiresMs > context.observation.time().latestMs + QUEUED_MS_MAX)
       usage(`a command waits for ${QUEUED_MS_MAX / 86_400_000} days at most`)
     const order = JSON.stringify(params)
     if (Buffer.byteLength(order) > QUEUED_LENGTH_MAX)
@@ -73,7 +74,7 @@ export const QUEUE_ORDERS = {
  * Parses and verifies a queued command, which any peer of the mesh may have written.
  * @throws GodwitError if this site does not accept the command.
  */
-export function readOrder({ config }: Context, queued: Queued): Order {
+export function readOrder({ config, observation }: Context, queued: Queued): Order {
   const order = checked(
     QUEUE_OPERATIONS['queue.add'].params,
     parseJson(queued.order, 'order', REQUEST_KEYS_MAX),
@@ -81,16 +82,19 @@ export function readOrder({ config }: Context, queued: Queued): Order {
   const { dryRun: _, signature, ...content } = order
   const isListed = order.id === queued.id && order.vm === queued.vm && order.method === queued.method
   if (!isListed || order.site !== config.identity.siteName) usage('it was written for another job or site')
+  // Such an id must stay out of the site's log, which would later refuse all lower ids (`forgotten`).
+  if (msOfUlid(order.id) > (observation.time().confirmedMs || Infinity) + QUEUED_MS_MAX)
+    usage(`the command is dated ${timeOfUlid(order.id)}; set the hosts' clocks right, and repeat it`)
   const unsigned = refusesUnsigned(config, 'a queued command', 'queued', content, signature)
   return unsigned === undefined ? order : refuse(unsigned)
 }
 
 /** Carries out a queued command at the site's leader, and returns once the site's log has the change. */
 export function* carryOut(context: Context, order: Order): Routine<unknown> {
-  const { agreement, ports } = context
+  const { agreement, observation } = context
   const { method, params } = commandOf(order)
   refuseIf(refusesEntry(context, { from: '', isPassedOn: true, method, params }))
-  const nowMs = Math.round(ports.clock.wallMs())
+  const nowMs = observation.time().earliestMs
   if (nowMs >= order.expiresMs) refuse({ code: 'EXPIRED', site: order.site })
   if (method === 'vm.create') return yield* create(context, order, params)
   const vm = vmNamed(context, order.vm)

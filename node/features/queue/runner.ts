@@ -8,6 +8,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { attemptIsolated, type Routine, routineOf } from '../../base/routine.ts'
+import { msOfUlid } from '../../base/ulid.ts'
 import { mayDrop } from '../../state/mesh-commands/queue.ts'
 import { type Fault, openIn, type Queued, verdictOn } from '../../state/queue.ts'
 import { memory } from '../../toolkit/feature.ts'
@@ -27,6 +28,9 @@ const RETRY_MS = 5_000
 
 /** The step that this peer is working on, and the time at which it began. */
 const currentStep = memory(() => ({ step: '', sinceMs: 0 }))
+
+/** The time on the monotonic clock at which this peer, as the mesh's leader, first saw each open command. */
+const firstSeen = memory(() => ({ byId: new Map<string, number>() }))
 
 export const QUEUED_COMMANDS: Loop<Context> = {
   name: 'queued-commands',
@@ -49,8 +53,14 @@ export const QUEUE_EXPIRY: Loop<Context> = {
   retryMs: RETRY_MS,
   *run(context) {
     const { state } = context.agreement.mesh
-    const nowMs = context.ports.clock.wallMs()
-    const late = openIn(state).find((each) => each.expiresMs <= nowMs && mayDrop(state, each))
+    const nowMs = context.ports.clock.nowMs()
+    const { confirmedMs } = context.observation.time()
+    const seen = firstSeen(context)
+    seen.byId = new Map(openIn(state).map(({ id }) => [id, seen.byId.get(id) ?? nowMs]))
+    // A command that this peer has seen wait for its whole duration has expired, whatever the wall clocks show.
+    const isLate = ({ expiresMs, id }: Queued): boolean =>
+      expiresMs <= confirmedMs || expiresMs - msOfUlid(id) <= nowMs - (seen.byId.get(id) ?? nowMs)
+    const late = openIn(state).find((each) => isLate(each) && mayDrop(state, each))
     if (late === undefined) return
     yield* dropQueued(context, late.id, { code: 'EXPIRED', site: state.sites[late.site]?.name ?? late.site })
   },
@@ -62,7 +72,7 @@ const nextOfSite = ({ agreement, config }: Context): Queued | undefined =>
 function* advance(context: Context, queued: Queued): Routine<unknown> {
   const { agreement } = context
   const { id } = queued
-  if (!queued.isTaken) return yield* proposeMesh(context, { kind: 'queue-take', id })
+  if (!queued.isTaken) return yield* take(context, queued)
   const verdict = verdictOn(agreement.site.state, id)
   if (verdict === undefined) return yield* decide(context, queued)
   // The next command waits until this command has taken effect on the guest, so that a stop followed by a start
@@ -70,6 +80,16 @@ function* advance(context: Context, queued: Queued): Routine<unknown> {
   const unmet = verdict.fault === undefined ? whyUnmet(context, queued) : undefined
   if (unmet !== undefined && hasTime(context, `effect ${id}`)) return undefined
   return yield* end(context, queued, unmet === undefined ? verdict.fault : faultOf(unmet))
+}
+
+/** Takes a command for this site. While the clocks disagree on its expiry it stays pending, and can be cancelled. */
+function* take(context: Context, { expiresMs, id }: Queued): Routine<unknown> {
+  const { confirmedMs, latestMs } = context.observation.time()
+  if (confirmedMs < expiresMs && expiresMs <= latestMs) {
+    const why = `the hosts' clocks disagree on whether the queued command ${id} has expired`
+    refuse({ code: 'USAGE', why, next: `timedatectl on each host, or godwit job cancel ${id}` })
+  }
+  return yield* proposeMesh(context, { kind: 'queue-take', id })
 }
 
 /**

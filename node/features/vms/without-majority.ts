@@ -2,11 +2,14 @@
  * Handles the power commands on a host whose site has no majority. A VM that this host holds obeys a start or stop that
  * is stored only locally, called a wish (node/reconcile/wishes.ts). An armed VM waits until an operator forces it.
  */
+import { elapsedMs } from '../../../protocols/dates.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Code, Failure } from '../../../protocols/errors.ts'
 import { PAIRS } from '../../../protocols/features.ts'
+import { ulidOfVm } from '../../../protocols/ids.ts'
 import { refuse } from '../../../protocols/outcome.ts'
 import { attempt, poll, type Routine, waitFor } from '../../base/routine.ts'
+import { msOfUlid } from '../../base/ulid.ts'
 import { type Wish, wishTime } from '../../reconcile/wishes.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
@@ -38,8 +41,7 @@ export function* recordWanted(
   // would be ordered by the clocks of two different hosts.
   if (context.vms.grantOf(vm.id)?.wish !== undefined && mayWish(context, vm))
     return yield* wish(context, vm, want)
-  const { agreement, ports } = context
-  const asked = agreement.site.level >= PAIRS && { askedMs: Math.round(ports.clock.wallMs()) }
+  const asked = context.agreement.site.level >= PAIRS && { askedMs: requestMs(context, vm) }
   const outcome = yield* attempt(proposeSite(context, { kind: 'vm-want', vm: vm.id, ...want, ...asked }))
   if (outcome.ok) return
   if (!UNANSWERED.has(outcome.failure.code)) refuse(outcome.failure)
@@ -87,10 +89,21 @@ function mayWish(
   )
 }
 
-function* wish({ agreement, ports, vms }: Context, vm: SiteVm, { kill, wanted }: Want): Routine {
+/**
+ * Returns the time by which a start or stop is ordered. A clock that no other peer confirms is ignored if it has jumped
+ * since the VM's last command. The new command then beats only the commands that this host has seen.
+ */
+function requestMs({ observation }: Context, { askedMs, id }: SiteVm): number {
+  const { confirmedMs, nowMs } = observation.time()
+  const lastMs = askedMs ?? msOfUlid(ulidOfVm(id))
+  return confirmedMs || lastMs + elapsedMs(lastMs, nowMs)
+}
+
+function* wish(context: Context, vm: SiteVm, { kill, wanted }: Want): Routine {
+  const { agreement, vms } = context
   const grant = vms.grantOf(vm.id)
   if (grant === undefined) refuse({ code: 'NOT_GRANTED', vm: vm.name, why: 'this host holds no grant' })
-  const atMs = wishTime(ports.clock.wallMs(), grant, agreement.site.state.vms[vm.id] ?? vm)
+  const atMs = wishTime(requestMs(context, vm), grant, agreement.site.state.vms[vm.id] ?? vm)
   yield* waitFor((done) => vms.wish(grant, { wanted, kill, atMs }, done))
 }
 

@@ -3,7 +3,7 @@
  * A move's time is the time in its id, by its source's clock.
  */
 import { backoffMs } from '../../base/tasks.ts'
-import { timeOfUlid } from '../../base/ulid.ts'
+import { msOfUlid } from '../../base/ulid.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { isOver, type Plan } from '../../state/plans.ts'
 import type { SiteState } from '../../state/site.ts'
@@ -15,12 +15,10 @@ import { policyOf } from './site-policy.ts'
 const DAY_MS = 86_400_000
 const PAUSE_MS_MAX = DAY_MS / 4
 
-const msOf = (id: string): number => Date.parse(timeOfUlid(id))
-
 /** Returns the plans that are running or have ended in the last 24 hours, the oldest first. */
 const plansOfDay = ({ plans = {} }: SiteState, nowMs: number): Plan[] =>
   Object.values(plans)
-    .filter(({ endedMs = nowMs }) => nowMs - endedMs < DAY_MS)
+    .filter(({ endedMs = nowMs }) => Math.abs(nowMs - endedMs) < DAY_MS)
     .sort((a, b) => (a.id < b.id ? -1 : 1))
 
 export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: SnapshotVm) => SnapshotVm {
@@ -33,8 +31,8 @@ export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: 
     const own = steps.get(vm.id) ?? []
     const arrival = mesh.moves[vm.id]
     const movedMs = Math.max(
-      ended?.how === 'taken' ? msOf(ended.m) : -Infinity,
-      arrival?.state === 'taken' ? msOf(arrival.m) : -Infinity,
+      ended?.how === 'taken' ? msOfUlid(ended.m) : -Infinity,
+      arrival?.state === 'taken' ? msOfUlid(arrival.m) : -Infinity,
       ...own.flatMap(({ plan, step }) => (step.state === 'done' ? (plan.endedMs ?? nowMs) : [])),
     )
     // A step that was refused is missing from the VM's `failedMoves`, so it is counted from the plan.
@@ -43,7 +41,7 @@ export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: 
     )
     const failures = new Map<string, number>()
     for (const host of [
-      ...failedMoves.flatMap((each) => (nowMs - msOf(each.m) < DAY_MS ? each.host : [])),
+      ...failedMoves.flatMap((each) => (Math.abs(nowMs - msOfUlid(each.m)) < DAY_MS ? each.host : [])),
       ...refused.flatMap(({ step }) => step.planned?.to ?? []),
     ])
       failures.set(host, (failures.get(host) ?? 0) + 1)

@@ -9,6 +9,7 @@
  * A record is synced before the job's id is returned and at the job's end, and written when the job's phase changes. A
  * job does not depend on its record: on a full disk it runs on, and the write is repeated.
  */
+import { elapsedMs } from '../../../protocols/dates.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import type { Clock, Timer } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure, nextStep } from '../../../protocols/errors.ts'
@@ -20,7 +21,6 @@ import { timeOfUlid } from '../../base/ulid.ts'
 import { forgetOp, jobOp, type JobRecord, jobsIn } from './job-records.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from '../../rpc/views.ts'
-import { compare } from '../../base/collections.ts'
 import { Bugs } from '../../base/events/bugs.ts'
 
 /** The fields that a job reports as its progress. The class Jobs sets its end, rate and remaining time. */
@@ -34,6 +34,8 @@ type Job = JobRecord & {
   readonly pace: Pace
   /** The phase in which a restart has interrupted the job. It is cleared when the job resumes or ends. */
   interruptedIn: string | undefined
+  /** The time on the monotonic clock at which the job ended, or at which its record was read after a restart. */
+  sinceMs?: number
 }
 
 export type Interrupted = Readonly<JobRecord> & { readonly phase: string }
@@ -87,8 +89,9 @@ export function endOf(failure: Failure | undefined): End {
   }
 }
 
+/** Returns whether a job is too old to be shown. Its record is deleted by the monotonic clock. */
 export const isExpired = ({ endedAt }: Pick<JobView, 'endedAt'>, wallMs: number): boolean =>
-  endedAt !== null && wallMs - Date.parse(endedAt) > JOB_KEPT_MS
+  endedAt !== null && elapsedMs(Date.parse(endedAt), wallMs) > JOB_KEPT_MS
 
 export class Jobs {
   readonly #ports: Ports
@@ -105,6 +108,7 @@ export class Jobs {
     this.#ports = ports
     this.#peer = peer
     this.#tasks = new Tasks(ports.clock)
+    const sinceMs = ports.clock.nowMs()
     for (const [id, record] of jobsIn(ports.store)) {
       if (record === undefined) {
         this.#unwritten.add(id)
@@ -114,7 +118,7 @@ export class Jobs {
       delete view.waitsForBudget
       const interruptedIn = view.state === 'running' ? view.phase : undefined
       if (interruptedIn !== undefined) Object.assign(view, { phase: 'interrupted', step: null, sources: 0 })
-      this.#jobs.set(id, { ...record, cancel: undefined, pace: new Pace(), interruptedIn })
+      this.#jobs.set(id, { ...record, cancel: undefined, pace: new Pace(), interruptedIn, sinceMs })
     }
   }
 
@@ -194,6 +198,7 @@ export class Jobs {
     Object.assign(view, end, { phase: end.state, endedAt: new Date(clock.wallMs()).toISOString() })
     if (end.state === 'done') view.doneBytes = Math.max(view.doneBytes, view.totalBytes)
     job.order = job.interruptedIn = undefined
+    job.sinceMs = clock.nowMs()
     delete view.waitsForBudget
     this.#write([id, ...this.#forgetOld()], true)
     recordEnd(events, this.#viewOf(job))
@@ -234,11 +239,11 @@ export class Jobs {
 
   /** Forgets the ended jobs that have expired or exceed JOBS_KEPT, and returns their ids. */
   #forgetOld(): string[] {
-    const wallMs = this.#ports.clock.wallMs()
+    const nowMs = this.#ports.clock.nowMs()
     const old = [...this.#jobs.values()]
-      .flatMap(({ view: { endedAt, id } }) => (endedAt === null ? [] : [{ endedAt, id }]))
-      .toSorted((a, b) => compare(a.endedAt, b.endedAt))
-      .filter((job, at, all) => at < all.length - JOBS_KEPT || isExpired(job, wallMs))
+      .flatMap(({ sinceMs = nowMs, view: { endedAt, id } }) => (endedAt === null ? [] : [{ id, sinceMs }]))
+      .toSorted((a, b) => a.sinceMs - b.sinceMs)
+      .filter(({ sinceMs }, at, all) => at < all.length - JOBS_KEPT || nowMs - sinceMs > JOB_KEPT_MS)
     for (const { id } of old) this.#jobs.delete(id)
     return old.map(({ id }) => id)
   }

@@ -99,9 +99,11 @@ function isDue(context: Context, spare: Spare): boolean {
   return !isWatched || observation.liveness.stateOf(spare.peer ?? spare.host) === 'alive'
 }
 
-function isWaiting({ agreement: { mesh }, ports }: Context, { host, id }: Spare): boolean {
+function isWaiting({ agreement: { mesh }, observation }: Context, { host, id }: Spare): boolean {
   const token = mesh.state.tokens[id]
-  return token?.state === 'open' && ports.clock.wallMs() <= token.expiresMs && host in mesh.state.peers
+  return (
+    token?.state === 'open' && observation.time().confirmedMs <= token.expiresMs && host in mesh.state.peers
+  )
 }
 
 function* replace(context: Context, job: Job, spare: Joined): Routine<{ vms: string }> {

@@ -1,7 +1,7 @@
 /** Finds the events that match an operator's filters, for `godwit events` and the event stream of the status endpoint. */
+import { compareDates } from '../../../../protocols/dates.ts'
 import type { PeerId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
-import { compare } from '../../../base/collections.ts'
 import { parsePositions, type Positions } from '../../../base/events/positions.ts'
 import type { PeerEvent } from '../../../base/events/recent-events.ts'
 import type { Routine } from '../../../base/routine.ts'
@@ -34,7 +34,10 @@ export const EVENT_LIST = {
       return show(news.events)
     }
     const sinceMs = since === undefined ? 0 : Date.parse(since)
-    const own = show(yield* context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }))
+    const nowMs = context.observation.time().latestMs
+    const own = show(
+      yield* context.history.find({ key: keyOf(params), limit, nowMs, sinceMs, wanted: matches }),
+    )
     if (hops > 0) return withinAnswer(own)
     if (!whole) return own
     // The VM's name is resolved to its id here, because at another site the same name may mean another VM.
@@ -47,7 +50,9 @@ export const EVENT_LIST = {
     // Both lists are merged by event id, because the local copy of a journal may lack events that the journal's own
     // peer has reported.
     const once = new Map([...others, ...own].map((event) => [event.id, event]))
-    return [...once.values()].toSorted((a, b) => compare(a.at, b.at)).slice(-limit)
+    return [...once.values()]
+      .toSorted((a, b) => compareDates(Date.parse(a.at), Date.parse(b.at), nowMs))
+      .slice(-limit)
   },
 } satisfies Handlers
 

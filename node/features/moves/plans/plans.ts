@@ -223,4 +223,4 @@ function isReachable(context: Context, to: string, home: string): boolean {
   return site === context.config.identity.site || (site !== false && connectedOf(context, site).length > 0)
 }
 
-const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())
+const wallMs = ({ observation }: Context): number => observation.time().earliestMs

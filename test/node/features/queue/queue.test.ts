@@ -245,6 +245,27 @@ long('the VMs of a lost site start where they were sealed for, and the others af
   mesh.until('it starts by itself', () => mesh.whereRuns(late).length > 0)
 })
 
+for (const [host, year] of [
+  ['aa-1', 1970],
+  ['aa-1', 2041],
+  ['bb-1', 1970],
+  ['bb-1', 2041],
+] as const)
+  test(`a command does not expire because ${host} boots in ${year}`, (t) => {
+    const mesh = new Shop(1, ['till'])
+    mesh.cut()
+    const job = mesh.queue('vm.stop', 'till')
+    const setRight = mesh.host(host).setDate(Date.UTC(year, 0))
+    mesh.host(host).kill()
+    mesh.host(host).start()
+    mesh.run(10_000)
+    mesh.cluster.network.heal()
+    mesh.run(60_000)
+    setRight()
+    mesh.drained()
+    t.deepEqual(mesh.results([job]), ['done'])
+  })
+
 test('a bug fails its command, and holds up no later one', (t) => {
   const mesh = new Shop(1, ['till'])
   const { agreement, ports } = mesh.context('bb-1')
