@@ -112,7 +112,7 @@ long('a standby whose log cannot be written is named as the reason, and is repla
   mesh.host('aa-2').store.full = true
   mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
   after(mesh, () => kinds(mesh, 'aa-1').includes('unsynced-copy'))
-  t.regex(mesh.copy('aa-1', id)?.why ?? '', /^aa-2 does not keep up with the log/)
+  t.regex(mesh.copy('aa-1', id)?.why ?? '', /^aa-2 cannot write to its disk/)
   mesh.untilCopy('aa-1', id, 'in-sync', 360_000)
   t.is(mesh.copy('aa-1', id)?.at, 'aa-3')
 })
