@@ -385,9 +385,9 @@ function rolesIn({ agreement }: Context): (id: PeerId) => string[] {
 }
 
 export function showTokens(context: Context): TokenView[] {
-  const { agreement, ports } = context
+  const { agreement, observation } = context
   const agreed = agreedAge(context, 'mesh')
-  const nowMs = ports.clock.wallMs()
+  const { nowMs } = observation.time()
   const viewers = Object.values(agreement.mesh.state.viewerTokens ?? {}).map((token): TokenView => ({
     id: token.id,
     role: 'viewer',

@@ -12,6 +12,7 @@
  */
 import { hash } from 'node:crypto'
 import type { Clock } from '../../../../protocols/clock.ts'
+import { compareEpochs } from '../../../../protocols/epoch.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../../protocols/ids.ts'
 import { refuse } from '../../../../protocols/outcome.ts'
@@ -127,7 +128,12 @@ export class KeptPoints {
     const { drivers, vms } = this.#ports
     if (isReplaced(copy) || this.#holdingOf(copy) === undefined) return true
     const isBack = vms.grantOf(copy.vm) !== undefined && lookUpDisks(drivers.disks, copy.vm) === 'present'
-    return copy.content.length > 0 && (isBack || all.findLast(({ vm }) => vm === copy.vm) !== copy)
+    // Copies of older releases have no epoch, and keep the order of their dates.
+    const newest = all
+      .filter(({ vm }) => vm === copy.vm)
+      .sort((a, b) => (a.point && b.point ? compareEpochs(a.point.epoch, b.point.epoch) : 0))
+      .at(-1)
+    return copy.content.length > 0 && (isBack || newest !== copy)
   }
 
   #holdingOf(copy: KeptCopy): Holding | undefined {

@@ -82,6 +82,8 @@ long('VMs move back after their leader was killed and the plan of their drain ha
   site.host('aa-1').start()
   site.run(10_000)
   for (const host of site.cluster.hosts) host.peer?.life.jump(2 * JOB_KEPT_MS)
+  // The new time counts once the hosts have reported it to each other.
+  site.run(10_000)
   // The next plan removes those that have expired.
   site.value('aa-2', 'vm.move-batch', { names: ['other'], to: 'aa-2', mode: 'auto', isEager: false })
   site.run(30_000)

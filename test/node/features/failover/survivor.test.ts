@@ -51,6 +51,21 @@ for (const [first, second, wanted] of [
     t.is(journal(mesh, 'aa-2').includes('a later command'), wanted === 'running')
   })
 
+long('a failover does not choose between a copy and a point by a date in the future', (t) => {
+  const mesh = new PairMesh([
+    { name: 'aa', peers: 2 },
+    { name: 'bb', peers: 1 },
+  ])
+  mesh.paired('web', 'aa-1', 'aa-2', 'manual')
+  mesh.host('aa-1').setDate(Date.UTC(2041, 0))
+  mesh.value('bb-1', 'backup.open', { path: '/nas', plain: true, writes: true, isNew: true })
+  const { point } = mesh.done('bb-1', 'backup.create', { name: 'aa/web', path: '/nas' })
+  mesh.host('aa-1').cutPower()
+  mesh.run(30_000)
+  t.throws(() => mesh.value('aa-2', 'vm.failover.plan', { name: 'web' }), { message: /is dated 2041/ })
+  t.like(mesh.value('aa-2', 'vm.failover.plan', { name: 'web', point }), { isCopy: false })
+})
+
 long('no wish is taken during a move', (t) => {
   const mesh = twoHosts()
   const id = mesh.running('web', 'aa-2')
