@@ -35,6 +35,7 @@ import { hostedAt } from './observation/history/usage.ts'
 import { Bugs } from './base/events/bugs.ts'
 import { Loops } from './toolkit/loops.ts'
 import type { Context } from './features/context.ts'
+import { withCauses } from './features/older-peers/sentences.ts'
 
 export class Node {
   readonly context: Context
@@ -139,6 +140,7 @@ export class Node {
       ...shared,
       bugs,
       vms: guests.vms,
+      addCauses: withCauses,
       damage: () => images.retention.damageReport(),
       loadHistory,
       traffic,

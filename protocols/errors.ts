@@ -4,6 +4,7 @@
  */
 import { RULES, type Rule } from './error-rules.ts'
 import { spelled, type Words } from './phrases.ts'
+import type { Cause } from './causes.ts'
 
 /** The position of a mistake in a configuration file or a VM spec. */
 export type FilePosition = { file: string; line: number; column: number; key: string }
@@ -26,13 +27,13 @@ export type Failure =
       next?: string
     }
   | { code: 'PEER_BUSY'; peer: string; what: string }
-  | { code: 'TIMEOUT'; what: string; afterMs: number; next?: string }
+  | { code: 'TIMEOUT'; what: string; afterMs: number; next?: string; cause?: Cause }
   // Commands, configuration and specs
-  | { code: 'USAGE'; why: string; next?: string }
+  | { code: 'USAGE'; why: string; next?: string; cause?: Cause }
   | ({ code: 'CONFIG_INVALID'; why: string } & FilePosition)
   | ({ code: 'SPEC_INVALID'; why: string } & FilePosition)
   /** `check` is the command to type next. For a job it is set if a command has seen that job before. */
-  | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
+  | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[]; cause?: Cause }
   | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
   | { code: 'BACKUP_DAMAGED'; place: string; why: string }
@@ -238,8 +239,8 @@ export type Failure =
   | { code: 'NO_TUNNEL'; host: string }
   | { code: 'NETWORK_SETUP'; program: string; why: string }
   // VMs
-  | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
-  | { code: 'BUSY'; vm: string; by: Words }
+  | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string; causes?: Cause[] }
+  | { code: 'BUSY'; vm: string; by: Words; cause?: Cause }
   /**
    * These failures include those of commands that wait for a site or a host. With DEFERRED the site's log has the
    * command but the VM's host has not confirmed it, and `vm` includes the site.
@@ -254,7 +255,7 @@ export type Failure =
   | { code: 'NOT_GRANTED'; vm: string; why: Words }
   | { code: 'VM_BARRED'; vm: string; why: string }
   | { code: 'ILLEGAL_STATE'; vm: Words; state: Words; wanted: Words }
-  | { code: 'HYPERVISOR'; vm: string; why: string }
+  | { code: 'HYPERVISOR'; vm: string; why: string; cause?: Cause }
   /** A guest cannot be reached. `why` is a key of GUEST_WHY in error-rules.ts. */
   | {
       code: 'GUEST_UNREACHABLE'
@@ -262,7 +263,7 @@ export type Failure =
       what: 'console' | 'screen' | 'agent' | `port ${number}`
       why: string
     }
-  | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string }
+  | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string; cause?: Cause }
   | { code: 'MOVE_CANCELLED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_TAKEN'; vm: string; by: string }
   /** `back` is the host from which the VM came. */

@@ -1,5 +1,5 @@
 /** The report that a site sends to the mesh about each of its fleets. */
-import { UNATTENDED } from './features.ts'
+import { OWNED_FACTS, UNATTENDED } from './features.ts'
 import { name } from './ids.ts'
 import { FLEET_COUNT_MAX } from './limits.ts'
 import { boolean, clipped, integer, known, type Of, optional, record, since, text } from './shape.ts'
@@ -41,6 +41,8 @@ export const fleetReport = record({
   target: revisionNumber,
   state: known<SiteFleetState>('blocked', ...(Object.keys(SITE_STATES) as SiteFleetState[])),
   why: optional(clipped(300)),
+  /** The code of `why` (causes.ts). It is plain text, because all versions have to store the same report. */
+  code: since(OWNED_FACTS, optional(text(32))),
   /** The number of VMs that should currently run. */
   running: count,
   /**

@@ -26,6 +26,7 @@ import type { VmSpec } from '../node/vm/spec.ts'
 import { isContainer, CHANGES_SLOT, isImageOf } from '../node/vm/runtimes.ts'
 import type { Plugs } from '../node/vm/plugging.ts'
 import { diskIn, slotted } from '../node/vm/disk-slots.ts'
+import type { Reason } from '../protocols/causes.ts'
 
 export const COUNT_MS = 100
 /** The number of a guest's runs whose lines the serial log keeps. The real serial log keeps 64 KiB. */
@@ -112,7 +113,7 @@ type Host = {
   /** Passes a guest's writes on to its synchronous copy, or stalls the guest. */
   mirror: (vm: VmId) => void
   /** Returns the reason why this host cannot give a guest what its spec asks for, if there is a reason. */
-  whyUnfit: (machine: MachineConfig) => string | undefined
+  whyUnfit: (machine: MachineConfig) => Reason | undefined
 }
 
 const newHost = (): Host => ({
@@ -188,8 +189,9 @@ export class SimHypervisor implements Guests {
       const terms = { expected: printEpoch(newest), found: printEpoch(epoch) }
       return this.#fail(done, new GodwitError({ code: 'STALE', what: `the epoch of ${name}`, ...terms }))
     }
-    const why = this.refuse ?? this.#host.whyUnfit(machine)
-    if (why !== undefined) return this.#fail(done, new GodwitError({ code: 'HYPERVISOR', vm: name, why }))
+    const reason = this.refuse === undefined ? this.#host.whyUnfit(machine) : { why: this.refuse }
+    if (reason !== undefined)
+      return this.#fail(done, new GodwitError({ code: 'HYPERVISOR', vm: name, ...reason }))
     const guest = this.#newGuest(machine, 'spawning')
     this.#host.epochs.set(vm, epoch)
     this.#disks.countOn(vm, countingSlot(machine.spec))
@@ -342,8 +344,8 @@ export class SimHypervisor implements Guests {
   }
 
   #refuseUnfit(machine: MachineConfig): void {
-    const why = this.#host.whyUnfit(machine)
-    if (why !== undefined) throw new GodwitError({ code: 'HYPERVISOR', vm: machine.name, why })
+    const reason = this.#host.whyUnfit(machine)
+    if (reason !== undefined) throw new GodwitError({ code: 'HYPERVISOR', vm: machine.name, ...reason })
   }
 
   // Methods for programs that run in guests

@@ -9,6 +9,7 @@ import { forwardsOf, type Listener, takes } from '../node/vm/forwards.ts'
 import type { Abilities } from '../protocols/telemetry/messages.ts'
 import type { SimDisks } from './disks.ts'
 import type { SimHypervisor } from './hypervisor.ts'
+import { because, type Reason } from '../protocols/causes.ts'
 
 type Host = {
   readonly abilities: Abilities | undefined
@@ -25,23 +26,29 @@ type Host = {
 export function whyUnfit(
   { abilities, devices, disks, hypervisor, listeners }: Host,
   { name, spec, vm }: MachineConfig,
-): string | undefined {
+): Reason | undefined {
   const others = [...hypervisor.host.guests.values()].flatMap(({ machine }) =>
     machine.vm === vm ? [] : machine.spec,
   )
   for (const { bridge } of spec.nics)
     if (bridge !== undefined && abilities?.bridges.includes(bridge) === false)
-      return `its host has no bridge ${bridge}`
-  if (spec.firmware === 'uefi' && abilities?.uefi === false) return 'its host has no UEFI firmware'
-  if (spec.tpm === true && abilities?.hardware?.includes('tpm') === false) return 'its host has no swtpm'
+      return because({ code: 'no-bridge', bridge }, `its host has no bridge ${bridge}`)
+  if (spec.firmware === 'uefi' && abilities?.uefi === false)
+    return because('host-lacks', 'its host has no UEFI firmware')
+  if (spec.tpm === true && abilities?.hardware?.includes('tpm') === false)
+    return because('host-lacks', 'its host has no swtpm')
   for (const device of spec.devices ?? []) {
     if (!Object.hasOwn(devices, device))
-      return `it cannot have device ${device}: the configuration of its host has no such name`
+      return because(
+        'no-device',
+        `it cannot have device ${device}: the configuration of its host has no such name`,
+      )
     const holder = others.find((other) => other.devices?.includes(device))
-    if (holder !== undefined) return `it cannot have device ${device}: the guest of ${holder.name} has it`
+    if (holder !== undefined)
+      return because('no-device', `it cannot have device ${device}: the guest of ${holder.name} has it`)
   }
   const missing = slotted(spec).find(({ slot }) => disks.shelf.vms.get(vm)?.[slot] === undefined)
-  if (missing !== undefined) return `disk ${missing.slot} does not exist`
+  if (missing !== undefined) return because('other', `disk ${missing.slot} does not exist`)
   const listening = [...listeners, ...others.flatMap(({ nics }) => forwardsOf(nics))]
   const taken = forwardsOf(spec.nics).find((forward) => listening.some((each) => takes(each, forward)))
   return taken && portInUse(name, taken)

@@ -38,6 +38,26 @@ const INNER_ROOMS = [
   ['endpoints/control', 'endpoints/status'],
 ]
 
+/** The folders that only earlier releases need, each with the files that may import it. Tests may import them too. */
+const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
+  'node/features/older-peers/': [
+    'node/cli/failures.ts',
+    'node/cli/waits/copy.ts',
+    'node/compose.ts',
+    'node/features/backups/backup-turns.ts',
+    'node/features/failover/able-host.ts',
+    'node/features/failover/pairing/standby-choice.ts',
+    'node/features/fleets/views.ts',
+    'node/features/monitoring/problems/host-rows.ts',
+    'node/features/monitoring/problems/refusals.ts',
+    'node/features/monitoring/problems/vm-rows.ts',
+    'node/features/moves/plans/move-steps.ts',
+    'node/features/vms/changes.ts',
+    'node/features/vms/list.ts',
+    'node/features/vms/work-completion.ts',
+  ],
+}
+
 /** Who may import which package. A package that is not here may not be imported at all. */
 const OWNERS: readonly [name: string, files: RegExp][] = [
   ['msgpackr', /^protocols\/codec\.ts$/],
@@ -247,11 +267,16 @@ const RULES: Readonly<Record<string, (source: Source) => string[]>> = {
     const feature = featureOf(file)
     if (feature === undefined) return []
     const declared = project.find((each) => each.file === `node/features/${feature}/context.ts`)?.own ?? []
-    const allowed = [feature, ...declared.flatMap((path) => featureOf(path) ?? [])]
+    const allowed = [feature, 'older-peers', ...declared.flatMap((path) => featureOf(path) ?? [])]
     return own
       .filter((path) => roomOf(path) === 'features' && !allowed.includes(featureOf(path) ?? ''))
       .map((path) => `${path} is not declared`)
   },
+  'only the listed files import code for earlier releases': ({ file, own }) =>
+    Object.entries(IMPORTERS)
+      .filter(([folder]) => own.some((path) => path.startsWith(folder)))
+      .filter(([folder, importers]) => ![folder, 'test/', ...importers].some((each) => file.startsWith(each)))
+      .map(([folder]) => `is not among the importers of ${folder}`),
   'each folder of node/ has a row': ({ file }) =>
     file.startsWith('node/') && rowOf(file) === -1 ? ['is in a folder without a row'] : [],
   'imports name TypeScript or JSON files': ({ own }) =>
@@ -324,6 +349,8 @@ test('the rules find what they forbid', (t) => {
     ['node/features/vms/a.ts', "import { b } from '../backups/b.ts'", /not declared/],
     ['node/features/vms/a.ts', "import { b } from '../context.ts'", /not declared/],
     ['node/api/a.ts', "import { b } from '../compose.ts'", /not below/],
+    ['node/features/vms/a.ts', "import { b } from '../older-peers/b.ts'", /not among the importers/],
+    ['node/features/older-peers/a.ts', "import { b } from '../vms/b.ts'", /not declared/],
     ['node/attic/a.ts', '', /without a row/],
     ['node/a.ts', "import { b } from './b.js'", /does not end in .ts/],
     ['node/a.ts', "import { Level } from 'level'", /may not import level/],

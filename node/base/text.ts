@@ -72,14 +72,16 @@ export function listed(names: readonly string[]): string {
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
-/**
- * Truncates a text to `lengthMax` with an ellipsis, preferably between words. A long word keeps its start, because the
- * advice for a failure identifies an image by the start of its id.
- */
+/** A run of more characters without a space is an id or a path, and not a word. */
+const WORD_LENGTH_MAX = 32
+
+/** Truncates a text to `lengthMax` with an ellipsis, between words. An id or a path keeps its start, which identifies it. */
 export function shortened(text: string, lengthMax: number): string {
   if (text.length <= lengthMax) return text
   const end = text.lastIndexOf(' ', lengthMax - 1)
-  return `${text.slice(0, end > 0 && end >= lengthMax - 8 ? end : lengthMax - 1).toWellFormed()}…`
+  const [cut = ''] = text.slice(end + 1).split(' ', 1)
+  const isWord = cut.length <= WORD_LENGTH_MAX && !cut.startsWith('/')
+  return `${text.slice(0, end > 0 && isWord ? end : lengthMax - 1).toWellFormed()}…`
 }
 
 /** Lowercases the first letter, so that a library's message can be part of a sentence. */

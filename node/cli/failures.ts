@@ -4,6 +4,7 @@ import { exitOf, type Failure, failureOf, GodwitError } from '../../protocols/er
 import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../endpoints/control/envelope.ts'
 import type { JobView } from '../rpc/views.ts'
 import { clean, jsonText } from '../base/text.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 /** The exit status for an incomplete answer, or for work that is only partly done. */
 export const PARTIAL = 7
@@ -29,6 +30,13 @@ export const usage = (why: string, next?: string): never => {
 
 export function envelopeOf(error: unknown, peer: string): ErrorEnvelope {
   return error instanceof Refused ? error.envelope : errorEnvelope(failureOf(error), peer)
+}
+
+/** Returns the cause of an error from a peer of any release. */
+export async function causeOfError(error: unknown): Promise<Cause> {
+  const { details, message } = envelopeOf(error, '')
+  const older = await import('../features/older-peers/sentences.ts')
+  return older.causeIn({ cause: details['cause'], why: message })
 }
 
 /** Builds an error for a failed job, which records only the code and the text of its failure. */

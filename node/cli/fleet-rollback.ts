@@ -1,12 +1,10 @@
 /** `fleet rollback`: withdraws the candidate, or publishes the content of an earlier stable revision under a new number. */
-import { failureOf } from '../../protocols/errors.ts'
 import { listed } from '../base/text.ts'
-import { isCopyTimeout } from '../features/fleets/rules/copy-messages.ts'
 import { draftFrom, isWithdrawal, targetOf } from '../features/fleets/rules/rollback.ts'
 import { planRevision } from '../features/fleets/rules/waves.ts'
 import { keyFileOf } from './credentials/key-file.ts'
 import { agreed } from './input/confirmation.ts'
-import { unlessOlder, usage } from './failures.ts'
+import { causeOfError, unlessOlder, usage } from './failures.ts'
 import { fetchRevision, isUnvouched, publishRevision, readFleet } from './fleet-publish.ts'
 import { awaitRollout } from './waits/rollout.ts'
 import type { Session } from './session.ts'
@@ -80,7 +78,7 @@ async function publishAtPeer(session: Session, order: object): Promise<boolean> 
     const answer = await unlessOlder(session.get('fleet.rollback', { ...order, copyMs: 0 }))
     return answer !== undefined
   } catch (error) {
-    if (isCopyTimeout(failureOf(error))) return false
+    if ((await causeOfError(error)).code === 'copy-timeout') return false
     throw error
   }
 }

@@ -5,7 +5,7 @@
 import { specChangesFor } from '../vm/rule-changes.ts'
 import { CONFLICT_ATTEMPTS, CONFLICT_PAUSE_MS, isConflict } from '../vm/spec-conflicts.ts'
 import type { Protection, RuleChange } from '../vm/spec-protection.ts'
-import { envelopeOf, unlessOlder } from './failures.ts'
+import { causeOfError, envelopeOf, unlessOlder } from './failures.ts'
 import type { Session } from './session.ts'
 
 /** Returns the parameters of `vm.set` that make it fail unless the VM still has this spec. */
@@ -27,7 +27,8 @@ export async function retryOnConflict<T>(session: Session, change: (bind: Bind) 
     } catch (error) {
       const { code, message } = envelopeOf(error, '')
       const isOlderPeer = bind === boundTo && message.includes('ifDigest')
-      if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, message))) throw error
+      if (attempt === CONFLICT_ATTEMPTS || !(isOlderPeer || isConflict(code, await causeOfError(error))))
+        throw error
       if (isOlderPeer) bind = () => Promise.resolve({})
       else await session.io.sleep(CONFLICT_PAUSE_MS)
     }

@@ -12,6 +12,7 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
+import type { Reason } from '../../protocols/causes.ts'
 
 export type Pairing = { readonly links: Links; readonly copies: Copies }
 
@@ -27,7 +28,7 @@ export type Link = {
   readonly tracks: string | undefined
   readonly isFenced: boolean
   /** Why this guest cannot get a copy, such as that an older release has started it. */
-  readonly whyUnable?: string
+  readonly whyUnable?: Reason
 }
 
 /** The address at which an open copy accepts writes. `session` is used only once, and `key` admits only the VM's host. */

@@ -105,6 +105,8 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly bugs: Pick<Bugs, 'mark'>
   readonly counts: Counters
+  /** Adds the causes that a host of an older release leaves out of its report of a VM. */
+  readonly addCauses: (vm: Sample['vms'][number]) => Sample['vms'][number]
   readonly damage: () => Sample['damage']
   readonly jobs: { list(): JobView[] }
   readonly vms: Vms
@@ -392,7 +394,10 @@ export class Observation {
   #receiveSample(from: PeerId, frame: Uint8Array): Verdict {
     const ownSite = this.#config.identity.site
     return this.#judge('sample', () => {
-      const received = sample.decode(frame)
+      const sent = sample.decode(frame)
+      const vms = sent.vms.map(this.#deps.addCauses)
+      // An unchanged sample is not copied, because simulated peers share it.
+      const received = vms.every((vm, at) => vm === sent.vms[at]) ? sent : { ...sent, vms }
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
       const isLeader = this.#deps.agreement.site.role === 'leader'

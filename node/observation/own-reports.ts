@@ -241,9 +241,11 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     diskAlarms(it, site.wallMs ?? 0),
     ...(it.failedChecks ?? []),
   ])
-  return JSON.stringify(
-    [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended, site.fleets],
-    withoutMeasures,
+  return (
+    JSON.stringify(
+      [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended],
+      lastingFacts,
+    ) + JSON.stringify(site.fleets ?? [])
   )
 }
 
@@ -261,17 +263,13 @@ const diskAlarms = (
 /**
  * A JSON replacer that removes values that change all the time. `safeAt` changes with each replica, and `why` with each
  * attempt, so only their presence counts. For a lasting fault of a copy, a late replica or a VM that is down, other
- * sites choose their advice by `why`. There its words count too, without its figures.
+ * sites choose their advice by `cause`, so there the cause counts. Its `image` may be another one at each attempt.
  */
-function withoutMeasures(this: Record<string, unknown>, key: string, value: unknown): unknown {
-  if (key !== 'safeAt' && key !== 'why') return value
-  const isLasting =
-    this['since'] !== undefined ||
-    this['kind'] === 'late' ||
-    this['state'] === 'failed' ||
-    this['state'] === 'stopped'
-  if (key === 'why' && isLasting && typeof value === 'string') return value.replaceAll(/\S*\d\S*/g, '')
-  return value !== undefined
+function lastingFacts(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  if (key === 'safeAt' || key === 'why' || key === 'image') return value !== undefined
+  const { kind, since, state } = this
+  const isLasting = since !== undefined || kind === 'late' || state === 'failed' || state === 'stopped'
+  return key !== 'cause' || isLasting ? value : undefined
 }
 
 /** Whether a sample changes the digest of its site in more than measurements. */
@@ -299,9 +297,9 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
         version,
         vmsRunning,
         writeFault?.kind,
-        vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)]),
+        vms.map((vm) => [vm.id, vm.epoch, { state: vm.state, ...marksOf(vm) }]),
       ],
-      withoutMeasures,
+      lastingFacts,
     )
   return before === undefined || factsOf(before) !== factsOf(after)
 }
@@ -361,7 +359,7 @@ export function ownDigest(
       .slice(0, DIGEST_VMS_MAX)
       .map((vm) => {
         const { cpus, memoryMiB } = agreedSpec(vm)
-        const { why, ...seen } = stateOf(vm.id, vm.host)
+        const { cause, why, ...seen } = stateOf(vm.id, vm.host)
         const isAsWanted = seen.state === vm.wanted && !vm.deleting && !seen.slow
         return {
           id: vm.id,
@@ -373,7 +371,7 @@ export function ownDigest(
           epoch: printEpoch(vm.epoch),
           wanted: vm.wanted,
           ...seen,
-          ...(!isAsWanted && why && { why }),
+          ...(!isAsWanted && why && { why: shortened(why, 200), ...(cause && { cause }) }),
           ...(!isAsWanted && vm.move && { job: vm.move.m }),
           ...(vm.deleting && { deleting: true }),
           cpus,

@@ -10,13 +10,15 @@ import type { Words } from '../../protocols/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
 import { whyNoMember, whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
-import { rulesOf, whyTied, whyUnmet } from './rules.ts'
+import { causeOfUnmet, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNotEmulated } from './architectures.ts'
 import { whyNoPool } from './pools.ts'
 import { whyNoDevice } from './devices.ts'
 
 export type * from './request.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../vm/disks-folder.ts'
+import type { BareCode, Cause } from '../../protocols/causes.ts'
+import { isResting } from '../state/sleep.ts'
 
 type Filter = {
   readonly name: string
@@ -24,6 +26,8 @@ type Filter = {
   readonly isPlanned?: true
   /** Returns why the filter refuses the host, or undefined if the host passes. */
   readonly refuse: (host: Host, request: PlaceRequest) => Words | undefined
+  /** Returns the cause of a refusal whose phrase has no cause of its own. The default is `other`. */
+  readonly cause?: (host: Host, request: PlaceRequest) => Cause | BareCode
 }
 
 export const FILTERS: readonly Filter[] = [
@@ -31,11 +35,13 @@ export const FILTERS: readonly Filter[] = [
     name: 'availability',
     isPlanned: true,
     refuse: ({ available, why }) => (available ? undefined : why || { say: 'out-of-sight' }),
+    cause: ({ cause, id, logs }) => cause ?? causeOfAbsence(logs, id),
   },
   { name: 'hypervisor', refuse: CAPACITY.hypervisor },
-  { name: 'architecture', refuse: whyNotEmulated },
+  { name: 'architecture', refuse: whyNotEmulated, cause: () => 'host-lacks' },
   {
     name: 'machine',
+    cause: () => 'host-lacks',
     refuse: ({ logs, published }, { spec }) =>
       published === undefined || spec === undefined
         ? undefined
@@ -43,14 +49,19 @@ export const FILTERS: readonly Filter[] = [
   },
   { name: 'networks', refuse: whyNoMember },
   { name: 'devices', refuse: whyNoDevice },
-  { name: 'require', refuse: (host, request) => whyUnmet(host, rulesOf(request).require) },
+  {
+    name: 'require',
+    refuse: (host, request) => whyUnmet(host, rulesOf(request).require),
+    cause: causeOfUnmet,
+  },
   { name: 'ties', isPlanned: true, refuse: whyTied },
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
-  { name: 'pool', refuse: whyNoPool },
+  { name: 'pool', refuse: whyNoPool, cause: () => 'host-lacks' },
   {
     name: 'free space',
+    cause: () => 'disk-full',
     refuse: ({ id, logs, published }, request) =>
       published?.isDiskFull === true && logs?.site.vms[request.id ?? '']?.host !== id
         ? 'its disk is full'
@@ -58,6 +69,7 @@ export const FILTERS: readonly Filter[] = [
   },
   {
     name: 'folder of disks',
+    cause: () => 'no-folder',
     refuse: ({ id, logs, published }, request) =>
       published?.lacksFolder === true && logs?.site.vms[request.id ?? '']?.host !== id
         ? LACKS_FOLDER
@@ -65,6 +77,7 @@ export const FILTERS: readonly Filter[] = [
   },
   {
     name: 'writes',
+    cause: () => 'unwritable',
     refuse: ({ id, logs, published }, request) =>
       published?.cannotWrite === true && logs?.site.vms[request.id ?? '']?.host !== id
         ? CANNOT_WRITE
@@ -82,3 +95,9 @@ export const FILTERS: readonly Filter[] = [
   },
   { name: 'labels', refuse: CAPACITY.labels },
 ]
+
+/** Returns the cause for which a host is out of service. */
+export function causeOfAbsence(logs: Host['logs'], host: string): BareCode {
+  if (logs?.mesh.peers[host]?.draining === true) return 'drained'
+  return logs !== undefined && isResting(logs.site, host) ? 'resting' : 'temporary'
+}

@@ -71,7 +71,8 @@ export function* placingMember(
       const placed = first?.ok === true ? first : place(vm, allowed, { ...given, vetoes })
       const why = placed.ok && !isSettled ? yield* whyNotAll(vm, placed.host, hosts, after) : undefined
       if (!placed.ok || why === undefined) return placed
-      if (trials >= TRIALS_MAX) return { ok: false, reasons: [{ host: 'each of the best hosts', why }] }
+      if (trials >= TRIALS_MAX)
+        return { ok: false, reasons: [{ host: 'each of the best hosts', why }], causes: [] }
       vetoes.set(placed.host, why)
     }
   }
@@ -94,7 +95,7 @@ function whyNotBeside(
     const { id = '', spec = '', vm } = request
     const why =
       firstDefined(FILTERS, ({ refuse }) => refuse(then, request)) ??
-      whyPortTaken({ id, spec }, host.id, host.vms)
+      whyPortTaken({ id, spec }, host.id, host.vms)?.why
     if (why !== undefined) return `cannot take ${vm} too: ${spelled(why)}`
   }
   return undefined

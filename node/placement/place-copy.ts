@@ -13,12 +13,13 @@ import { requestOf, supposing } from './hosts.ts'
 import { place, type Placement } from './place.ts'
 import { knownAt, rulesOf, whyTied, whyUnmet } from './rules.ts'
 import { whyNoStart } from './start-needs.ts'
+import { because, type Reason } from '../../protocols/causes.ts'
 
 export function placeCopy(
   vm: SiteVm,
   all: readonly Host[],
   { preferred }: { readonly preferred: readonly PeerId[] },
-): { host: PeerId } | { why: string } {
+): { host: PeerId } | Reason {
   const { hosts, request: whole } = afterLoss(vm, all)
   const stored = { ...whole, cpus: 0, memoryMiB: 0, isLastResort: true }
   // The requests go from strict to lenient. The last has no rules and no devices, because a copy runs no guest.
@@ -31,7 +32,7 @@ export function placeCopy(
   const named = hosts.filter(({ id }) => preferred.includes(id))
   const vetoes = new Map(
     hosts.flatMap(({ id, logs, published }) => {
-      const why = logs && whyNoStart(vm, id, published?.abilities, logs)
+      const why = logs && whyNoStart(vm, id, published?.abilities, logs)?.why
       return why === undefined ? [] : [[id, why] as const]
     }),
   )
@@ -44,7 +45,13 @@ export function placeCopy(
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none').map(({ name }) => name)
   const reasons = last?.ok === false ? last.reasons.filter(({ host }) => able.includes(host)) : []
   const why = reasons.map(({ host, why: words }) => `${host} ${spelled(words)}`).join('; ')
-  return { why: why === '' ? 'its site has no other host' : `no host can hold its copy: ${why}` }
+  if (why === '') return because('no-standby', 'its site has no other host')
+  // A host that is only away may hold the copy later, so its cause counts. A cause that an operator can end comes first.
+  const away = hosts.flatMap(({ cause, name }) =>
+    cause && able.includes(name) ? { ...cause, host: name } : [],
+  )
+  const cause = away.find(({ code }) => code !== 'temporary') ?? away[0] ?? 'no-standby'
+  return because(cause, `no host can hold its copy: ${why}`)
 }
 
 /** Returns the placement rule that the VM would break if the standby took it over. */

@@ -20,13 +20,18 @@ import type { Snapshot, SnapshotVm } from './planner/snapshot.ts'
 import type { Verdict } from './planner/steps.ts'
 import { groupAt, rulesOf } from './rules.ts'
 import { newcomer, plannedTies, snapshotHost } from './snapshots.ts'
+import type { Cause } from '../../protocols/causes.ts'
+import { refusalOf } from '../base/reasons.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
 
-/** The result of a placement. `considered` and `reasons` list every host once, in the order of the hosts' ids. */
+/**
+ * The result of a placement. `considered` and `reasons` list every host once, in the order of the hosts' ids. `causes`
+ * lists the hosts that a filter has refused for a cause with advice of its own.
+ */
 export type Placement =
   | { readonly ok: true; readonly host: PeerId; readonly score: number; readonly considered: Reason[] }
-  | { readonly ok: false; readonly reasons: Reason[] }
+  | { readonly ok: false; readonly reasons: Reason[]; readonly causes: Cause[] }
 
 /** The caller's additional scores and vetoes for a placement. */
 export type PlacementPreferences = {
@@ -48,8 +53,9 @@ export function place(
     host: host.name,
     why: verdict.refusal ?? describeShare(host, verdict === best),
   }))
-  if (best === undefined) return { ok: false, reasons }
-  return { ok: true, host: best.host, score: best.score, considered: reasons }
+  if (best !== undefined) return { ok: true, host: best.host, score: best.score, considered: reasons }
+  const causes = all.flatMap(({ cause, host }) => (cause ? { ...cause, host: host.name } : []))
+  return { ok: false, reasons, causes: causes.filter(({ code }) => code !== 'other') }
 }
 
 /** Returns a score or a refusal for each host, in the order of the hosts' ids. */
@@ -57,7 +63,7 @@ export function verdictsOn(
   request: PlaceRequest,
   hosts: readonly Host[],
   { scores, vetoes }: PlacementPreferences = {},
-): { host: Host; verdict: Verdict }[] {
+): { host: Host; verdict: Verdict; cause?: Cause }[] {
   const vm = newcomer(request, hosts)
   const snapshot = outline(request, hosts)
   // The filters decide where the VM may part from its group, or break a rule in a failover, so the planner does not get
@@ -78,7 +84,13 @@ export function verdictsOn(
   return hosts
     .toSorted((a, b) => compare(a.id, b.id))
     .map((host) => {
-      const refusal = firstDefined(FILTERS, ({ refuse }) => refuse(host, request)) ?? vetoes?.get(host.id)
+      for (const filter of FILTERS) {
+        const refusal = filter.refuse(host, request)
+        if (refusal === undefined) continue
+        const { cause } = refusalOf(refusal, filter.cause?.(host, request) ?? 'other')
+        return { host, verdict: { host: host.id, refusal }, cause }
+      }
+      const refusal = vetoes?.get(host.id)
       const verdict = refusal === undefined ? weighed.get(host.id) : undefined
       return { host, verdict: verdict ?? { host: host.id, refusal: refusal ?? { say: 'no-capacity' } } }
     })

@@ -6,6 +6,7 @@ import type { Demand, HostLoad } from '../state/capacity.ts'
 import type { MeshState } from '../state/mesh.ts'
 import type { SiteState } from '../state/site.ts'
 import type { Rules } from '../vm/placement-rules.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 export type PlaceRequest = Demand & {
   /** The VM's name, for messages. */
@@ -61,4 +62,6 @@ export type Host = HostLoad & {
   /** False while the host drains or cannot be reached; `why` tells which. */
   readonly available: boolean
   readonly why: string
+  /** The cause of `why`, if it is not the host's absence (`causeOfAbsence`). */
+  readonly cause?: Cause | undefined
 }

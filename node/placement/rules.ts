@@ -18,6 +18,7 @@ import { nameOfTie, PREFER_WEIGHT, type Rules, type Tie, tiesIn } from '../vm/pl
 import { vmsByGroup } from './group-index.ts'
 import type { Host, Logs, PlaceRequest } from './request.ts'
 import { HOLDER_POINTS, holdsReplicas } from './replica-holders.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 type Row = {
   readonly valueOf: (host: Host, name: string) => string | undefined
@@ -83,6 +84,15 @@ export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefi
     if (isMet(clause, value) || isPublished?.(host) === false) return undefined
     return { say: 'not-met', clause: clause.text, has: say(value, clause.name) }
   })
+}
+
+/** Returns the cause of `whyUnmet`, which tells whether a new label on the host would meet the clause. */
+export function causeOfUnmet(host: Host, request: PlaceRequest): Cause {
+  const clause = rulesOf(request).require.find((each) => whyUnmet(host, [each]) !== undefined)
+  const [value, ...others] = clause?.values ?? []
+  const lacksLabel = clause?.kind === 'label' && clause.test === 'in' && valueAt(host, clause) === undefined
+  if (!lacksLabel || value === undefined || others.length > 0) return { code: 'not-met' }
+  return { code: 'no-label', label: clause.name, value }
 }
 
 /**

@@ -14,6 +14,8 @@ import { placedVms } from './hosts.ts'
 import { whyUnable } from './needs.ts'
 import type { Logs } from './request.ts'
 import { portsOf, whyPortTaken } from './taken-ports.ts'
+import type { Reason } from '../../protocols/causes.ts'
+import { refusalOf } from '../base/reasons.ts'
 
 /**
  * Returns why the VM could not start on the host. It uses only the Raft logs and the host's published abilities, so any
@@ -24,12 +26,10 @@ export function whyNoStart(
   host: PeerId,
   has: Abilities | undefined,
   { mesh, site }: Logs,
-): Words | undefined {
-  return (
-    (has && whyUnable(vm.spec, has, mesh)) ??
-    whyUnready(specOf(vm).devices ?? [], has) ??
-    (portsOf(vm).length === 0 ? undefined : whyPortTaken(vm, host, placedVms(site)))
-  )
+): Reason<Words> | undefined {
+  const lacks = (has && whyUnable(vm.spec, has, mesh)) ?? whyUnready(specOf(vm).devices ?? [], has)
+  if (lacks !== undefined) return refusalOf(lacks, 'host-lacks')
+  return portsOf(vm).length === 0 ? undefined : whyPortTaken(vm, host, placedVms(site))
 }
 
 /** The images that a start from these disks fetches first: of new disks, discs and volumes, and of a fleet's update. */

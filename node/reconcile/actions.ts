@@ -261,7 +261,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
 /** Makes the disks that the grant names, if the VM was never started on this host or its disks here are stale. */
 export function* makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch): Routine {
   if (match === 'current') return
-  if (areOutOfReach(match)) refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST })
+  if (areOutOfReach(match)) refuse({ code: 'DATA_CORRUPT', what: named(local).name, why: DISKS_LOST.why })
   yield* fetchImages(local.vm, grantedImages(local, ports), ports)
   if (match === 'stale' || match === 'replaced') yield* archiveStaleDisks(local, ports)
   yield* prepareDisks(local, ports)

@@ -78,25 +78,19 @@ export type LocalState =
   | 'fetching'
   | 'failed'
 
-export const PAUSED_BY_OPERATOR = 'paused by an operator'
-export const PAUSED_BY_FULL_DISK = 'disk full'
-export const PAUSED_BY_LEASE = 'frozen: its lease has ended'
 const PAUSED: { readonly [R in PauseReason]: string } = {
-  operator: PAUSED_BY_OPERATOR,
+  operator: 'paused by an operator',
   asleep: 'it has suspended itself',
-  'disk-full': PAUSED_BY_FULL_DISK,
+  'disk-full': 'disk full',
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
   watchdog: 'its watchdog has fired',
-  fenced: PAUSED_BY_LEASE,
+  fenced: 'frozen: its lease has ended',
 }
 
 /** Returns why a guest is paused, as text for operators, or an empty string if it is not paused. */
 export const pauseOf = ({ machine }: Pick<LocalVm, 'machine'>): string =>
   machine?.paused === undefined ? '' : PAUSED[machine.paused]
-
-/** Whether a VM's `why` describes an ordinary pause on this host, as opposed to a guest that is held for a move. */
-export const isPauseOfGuest = (why: string): boolean => Object.values(PAUSED).includes(why)
 
 /** The values that reset a VM's backoff, after a success or when an operator repeats a request. */
 export const NO_FAILURES = { failures: 0, failure: undefined, retryAtMs: 0 } as const

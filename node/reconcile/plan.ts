@@ -8,6 +8,7 @@
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { areOutOfReach, type DiskMatch, DISKS_LOST } from '../vm/disk-state.ts'
+import { because, type Cause, type Reason } from '../../protocols/causes.ts'
 
 /** The VM's desired state, and this host's right to run it. */
 export type Wanted = {
@@ -48,7 +49,7 @@ export type Wanted = {
    * The reason why a start must wait: for a VM that this VM depends on, for an operator, or for the backoff after a
    * failure.
    */
-  readonly wait: string | undefined
+  readonly wait: Reason | undefined
 }
 
 /** The VM's actual state on this host. */
@@ -91,13 +92,16 @@ export type Operation = {
     | 'none'
   /** The reason, as text for operators. It is empty when nothing is left to do. */
   readonly why: string
+  readonly cause?: Cause
 }
 
 type Rule = {
   readonly when: (wanted: Wanted, actual: Actual) => boolean
   readonly does: Operation['kind']
-  readonly why: string | ((wanted: Wanted) => string | undefined)
+  readonly why: string | Reason | ((wanted: Wanted) => string | Reason | undefined)
 }
+
+const unconfirmed = ({ whyUnconfirmed = '' }: Wanted): Reason => because('maybe-elsewhere', whyUnconfirmed)
 
 /** The rules are read from the top, and the first row that applies gives the result. */
 const RULES: readonly Rule[] = [
@@ -147,7 +151,7 @@ const RULES: readonly Rule[] = [
   {
     when: (w) => w.held === 'ours' && w.whyUnconfirmed !== undefined,
     does: 'none',
-    why: (w) => w.whyUnconfirmed,
+    why: unconfirmed,
   },
   // A guest that is to stop is woken too, because it can shut down only while it runs.
   { when: (w) => w.held === 'ours', does: 'wake', why: 'its move is decided' },
@@ -176,7 +180,7 @@ const RULES: readonly Rule[] = [
   },
 
   { when: (_, a) => isAlive(a), does: 'none', why: '' },
-  { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: (w) => w.whyUnconfirmed },
+  { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: unconfirmed },
   { when: (w) => w.wait !== undefined && w.wanted === 'running', does: 'none', why: (w) => w.wait },
   {
     when: (_, a) => a.disks !== 'current' && !a.images,
@@ -200,7 +204,8 @@ const RULES: readonly Rule[] = [
 
 export function plan(wanted: Wanted, actual: Actual): Operation {
   const { does, why } = RULES.find(({ when }) => when(wanted, actual)) as Rule
-  return { kind: does, why: typeof why === 'string' ? why : (why(wanted) ?? '') }
+  const reason = typeof why === 'function' ? (why(wanted) ?? '') : why
+  return typeof reason === 'string' ? { kind: does, why: reason } : { kind: does, ...reason }
 }
 
 /** Returns the name of an operation in `vm plan`, in events and in errors, which scripts read. */

@@ -16,6 +16,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import { type Routine, waitFor } from '../base/routine.ts'
 import type { Tasks } from '../base/tasks.ts'
+import { because, type Reason } from '../../protocols/causes.ts'
 
 /** What a step does to the guest or its files. */
 type Effect = 'creates' | 'removes' | 'stops' | 'none'
@@ -203,11 +204,12 @@ export class Steps {
   }
 
   /** Describes, for operators, the slow step that holds the VM up. Returns undefined while all steps are on time. */
-  slowOf(vm: VmId): string | undefined {
+  slowOf(vm: VmId): Reason | undefined {
     const nowMs = this.#clock.nowMs()
     const step = this.#stepsOf(vm).find(({ isLate, sinceMs }) => isLate || nowMs - sinceMs > SLOW_MS)
     if (step === undefined) return undefined
-    return step.isLate ? hangs(step) : `${STEPS[step.name][0]} has taken more than ${SLOW_MS / 1_000} s`
+    if (step.isLate) return because('step-hangs', hangs(step))
+    return because('temporary', `${STEPS[step.name][0]} has taken more than ${SLOW_MS / 1_000} s`)
   }
 
   /** Describes, for operators, the driver's current work on the VM's start. */

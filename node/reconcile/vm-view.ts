@@ -1,10 +1,8 @@
 /** Computes the state that this host reports for one of its VMs. The functions are pure. */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
-import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 import { whyBarred } from '../vm/barred.ts'
-import { DELETION_LOST, PASSED_ON, DISKS_LOST } from '../vm/disk-state.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { GuestSearch } from './guest-search.ts'
@@ -12,6 +10,8 @@ import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } 
 import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
+import { type BareCode, because } from '../../protocols/causes.ts'
+import { reasonBesideVm } from '../base/reasons.ts'
 
 /** A VM as its host reports it. If `slow` is set, `why` names the slow step. */
 export type LocalView = VmMarks & {
@@ -30,7 +30,8 @@ type Sources = {
 export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): LocalView | undefined {
   const { deps, search, steps } = sources
   const unknown = search.whyUnknown(vm)
-  if (unknown !== undefined) return { state: 'unknown', why: unknown, epoch: local?.grant?.epoch, slow: true }
+  if (unknown !== undefined)
+    return { state: 'unknown', ...because('other', unknown), epoch: local?.grant?.epoch, slow: true }
   const slow = steps.slowOf(vm)
   const epoch = local?.grant?.epoch ?? local?.machine?.epoch
   if (local === undefined || (epoch === undefined && slow === undefined)) return viewUnproven(vm, local, deps)
@@ -39,18 +40,18 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   if (slow !== undefined) {
     // A start that is past its deadline may still produce a guest, so the VM does not count as stopped.
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
-    return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
+    return { state: mayStart ? 'failed' : state, ...slow, epoch, slow: true, ...marks }
   }
-  const why =
-    deps.blocked() ?? steps.workOf(vm) ?? (sources.plan(local).why || pauseOf(local) || barOf(local))
+  const reason = reasonFor(local, sources)
+  const areDisksLost = reason.cause?.code === 'disks-lost'
   // A VM that is being deleted can neither be restored nor fail over, so its recovery points and its copy are not
   // reported as remedies.
-  if (why === DISKS_LOST && local.grant?.deleting === true)
-    return { state, why, epoch, lacksDisks: { hasPoint: false } }
-  if (why === DISKS_LOST)
+  if (areDisksLost && local.grant?.deleting === true)
+    return { state, ...reason, epoch, lacksDisks: { hasPoint: false } }
+  if (areDisksLost)
     return {
       state: local.grant?.wanted === 'running' ? 'failed' : state,
-      why,
+      ...reason,
       epoch,
       ...marks,
       lacksDisks: { hasPoint: deps.hasPoint(vm) },
@@ -59,7 +60,7 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
     // A start that keeps failing is shown as failed, because sampled reports could otherwise always catch it as
     // starting. A single failure, such as a crash, does not count.
     state: state === 'starting' && local.failures > 1 ? 'failed' : state,
-    why: local.failure === undefined ? why : reasonOf(local.failure),
+    ...(local.failure === undefined ? reason : reasonBesideVm(local.failure)),
     epoch,
     ...marks,
   }
@@ -70,15 +71,34 @@ function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies):
   const record = deps.recordOf(vm)
   if (record?.host !== deps.self) return undefined
   const isPassedOn = !record.deleting && local !== undefined && hasGivenUp(local, record.epoch)
+  const stopped = (code: BareCode, why: string): LocalView => ({
+    state: 'stopped',
+    ...because(code, why),
+    epoch: undefined,
+  })
   if (isPassedOn && compareEpochs(deps.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
-    return { state: 'stopped', why: 'it has left this site', epoch: undefined }
+    return stopped('other', 'it has left this site')
   if (isPassedOn && deps.isRecoveryComplete?.() === true)
-    return { state: 'stopped', why: DELETION_LOST, epoch: undefined }
-  const why = isPassedOn ? PASSED_ON : deps.unproven('site', record.epoch)
-  return why ? { state: 'stopped', why, epoch: undefined } : undefined
+    return stopped('deletion-lost', 'no host has it: a recovery of the log has lost its deletion')
+  if (isPassedOn)
+    return stopped(
+      'passed-on',
+      'this host has passed it on, and the host that has it has not reported since a recovery',
+    )
+  const why = deps.unproven('site', record.epoch)
+  return why ? stopped('maybe-elsewhere', why) : undefined
 }
 
-const barOf = ({ grant }: LocalVm): string => (grant && whyBarred(specOf(grant))) ?? ''
+function reasonFor(local: LocalVm, sources: Sources): Pick<LocalView, 'cause' | 'why'> {
+  const { grant, machine, vm } = local
+  const busy = sources.deps.blocked() ?? sources.steps.workOf(vm)
+  if (busy !== undefined) return because('other', busy)
+  const { cause, why } = sources.plan(local)
+  if (why !== '') return because(cause ?? 'other', why)
+  if (machine?.paused !== undefined) return because({ code: 'paused', by: machine.paused }, pauseOf(local))
+  // A VM that is as wanted needs no advice, so its reports carry no cause.
+  return { why: (grant && whyBarred(specOf(grant))?.why) ?? '' }
+}
 
 function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
   const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
@@ -89,7 +109,3 @@ function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
     ? marks
     : { ...marks, runsWith: { cpus, memoryMiB } }
 }
-
-/** Describes a failure for display beside the VM's name. The full text of a hypervisor failure would repeat that name. */
-const reasonOf = (failure: Failure): string =>
-  failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)

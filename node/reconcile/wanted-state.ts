@@ -21,6 +21,7 @@ import type { VmMarks } from '../vm/vm-marks.ts'
 import type { Origin } from '../../protocols/points.ts'
 import { volumesOf } from '../state/volumes.ts'
 import { whyBarred } from '../vm/barred.ts'
+import { because, type Reason } from '../../protocols/causes.ts'
 
 /** The options of a snapshot. A snapshot with an `id` is made only once. A snapshot without `keepMs` never expires. */
 export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
@@ -71,7 +72,7 @@ export type Dependencies = {
    * Returns why the guest may not start yet: it would write without its synchronous copy
    * (node/features/failover/pairing/).
    */
-  whyPaired(grant: Grant): string | undefined
+  whyPaired(grant: Grant): Reason | undefined
   /**
    * Begins work that needs the guest to be without its synchronous copy.
    *
@@ -211,18 +212,19 @@ function highestEpoch(record: SiteVm | undefined, ended: Epoch | undefined, self
 }
 
 /** Returns the first reason to delay the VM's start, if any. */
-function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): string | undefined {
+function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): Reason | undefined {
   const { grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
   const barred = whyBarred(specOf(grant))
   if (barred !== undefined) return barred
-  if (awaitsOperator(local, deps)) return 'autostart is off'
+  if (awaitsOperator(local, deps)) return because('other', 'autostart is off')
   const paired = deps.whyPaired(grant)
   if (paired !== undefined) return paired
   const unmet = deps.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)
-    return `it waits for ${unmet} to run`
-  if (nowMs < retryAtMs) return `the next attempt is in ${Math.ceil((retryAtMs - nowMs) / 1_000)} s`
+    return because({ code: 'awaits-vm', vm: unmet }, `it waits for ${unmet} to run`)
+  if (nowMs < retryAtMs)
+    return because('temporary', `the next attempt is in ${Math.ceil((retryAtMs - nowMs) / 1_000)} s`)
   return undefined
 }
 

@@ -13,6 +13,7 @@ import { ROLES } from '../state/rights.ts'
 import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
 import { JOB_KINDS, type JobKind } from './job-kinds.ts'
+import { causeView } from './cause-view.ts'
 
 /**
  * Makes a field optional, with the TypeScript type of `exactOptional`. A real `exactOptional` field would be listed as
@@ -85,7 +86,14 @@ export const peerView = z.object({
     .optional()
     .describe('why it cannot write to its data folder; the kind is failing, full or hanging'),
   poolFault: z
-    .object({ pool: z.string(), path: z.string(), why: z.string(), stops: z.string(), link: z.string() })
+    .object({
+      pool: z.string(),
+      path: z.string(),
+      why: z.string(),
+      cause: causeView.optional(),
+      stops: z.string(),
+      link: z.string(),
+    })
     .optional()
     .describe('a pool that is missing, hangs or is nearly full, and the VMs that it stops'),
   unmountedPool: z
@@ -271,6 +279,7 @@ export const vmView = z.object({
     'unknown',
   ]),
   why: z.string().describe('why it is not in the wanted state'),
+  cause: causeView.optional(),
   slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
   lacksDisks: z
     .object({ hasPoint: z.boolean() })
@@ -290,6 +299,7 @@ export const vmView = z.object({
     .object({
       kind: z.enum(['backup', 'drill']),
       why: z.string(),
+      cause: causeView.optional(),
       to: z.string().optional(),
       via: z.string().optional(),
     })
@@ -302,7 +312,7 @@ export const vmView = z.object({
       'what the checks of its guest say, and how often it was restarted since it was last healthy for long',
     ),
   unprotected: z
-    .object({ kind: z.enum(['late', 'paused']), why: z.string() })
+    .object({ kind: z.enum(['late', 'paused']), why: z.string(), cause: causeView.optional() })
     .optional()
     .describe('late: a replica is older than its rpo; paused: no recovery points are made'),
   takeover: z
@@ -314,6 +324,7 @@ export const vmView = z.object({
       state: z.enum(COPY_STATES),
       at: z.string(),
       why: z.string(),
+      cause: causeView.optional(),
       isAutomatic: z.boolean().optional().describe('its spec asks for automatic failover'),
       since: z
         .string()

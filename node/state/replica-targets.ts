@@ -35,7 +35,8 @@ export function holdersFor(
   }
   const whole = siteNamed(mesh, target)
   const peers = whole === undefined ? named() : peersOfSite(mesh, whole.id)
-  if (peers.length === 0) return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target })
+  if (peers.length === 0)
+    return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target, cause: { code: 'no-holder' } })
   if (whole === undefined && peers.length > 1)
     return failed({ code: 'AMBIGUOUS', what: 'peer', name: target, choices: peers.slice(0, 8).map(fullName) })
   const there = mesh.sites[mesh.peers[peers[0] ?? '']?.site ?? '']
@@ -50,6 +51,7 @@ export function holdersFor(
   return failed({
     code: 'USAGE',
     why,
+    cause: { code: 'no-holder' },
     next: 'godwit vm protect VM --replica PEER, with another peer or site',
   })
 }

@@ -5,11 +5,10 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { NewSpec } from './spec.ts'
+import { because, type Reason } from '../../protocols/causes.ts'
 
-export const BARRED = 'it is barred from starting'
-
-export const whyBarred = ({ barred }: Pick<NewSpec, 'barred'>): string | undefined =>
-  barred === undefined ? undefined : `${BARRED}: ${barred}`
+export const whyBarred = ({ barred }: Pick<NewSpec, 'barred'>): Reason | undefined =>
+  barred === undefined ? undefined : because('barred', `it is barred from starting: ${barred}`)
 
 /**
  * Returns the failure with which a barred VM refuses to start.

@@ -179,5 +179,5 @@ function sizeOf({ sizeMiB = 0, slot, source }: SlottedDisk, { present, recorded 
 }
 
 function refuse(why: string): never {
-  throw new GodwitError({ code: 'USAGE', why })
+  throw new GodwitError({ code: 'USAGE', why, cause: { code: 'bad-disk' } })
 }

@@ -1,8 +1,10 @@
 /** Describes the state of a VM's synchronous copy, for the CLI, the status page and the list of problems. */
 import type { CopyMark } from './vm-marks.ts'
+import { because, type Reason } from '../../protocols/causes.ts'
+import { spelled, type Words } from '../../protocols/phrases.ts'
 
 /** Describes a synchronous copy in a few words, such as `armed, copy on b`. */
-export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): string {
+export function describeCopy({ at, cause, isAutomatic, since, state, why }: CopyMark): string {
   const on = at === '' ? '' : ` on ${at}`
   if (state === 'armed') return why === '' ? `armed, copy${on}` : `armed: ${why}`
   if (state === 'in-sync') return `not armed, in sync${on}: ${why}`
@@ -13,7 +15,7 @@ export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): 
     'catching-up': `catching up${on}`,
     'out-of-sync': `out of sync${on}`,
   }
-  return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || why.endsWith('catching up') ? '' : `: ${why}`}`
+  return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || cause?.code === 'catching-up' ? '' : `: ${why}`}`
 }
 
 export const isInSync = (copy: CopyMark | undefined): boolean =>
@@ -29,24 +31,12 @@ export const copyFaultOf = (vm: {
 export const ADD_WITNESS =
   'Add a witness: godwit join --witness on a small machine of its LAN, or godwit site witness for a peer of another site.'
 
-const CANNOT_START = 'cannot start it: '
-
 /**
- * Returns the text that follows the name of a standby that cannot start the VM. Some reasons are whole sentences, and
+ * Returns the reason that follows the name of a host that cannot start the VM. Some reasons are whole sentences, and
  * the others get "it" as their subject.
  */
-export const cannotStart = (why: string): string =>
-  `${CANNOT_START}${/^(has|is|lacks|cannot|runs|does) /.test(why) ? 'it ' : ''}${why}`
-
-/**
- * Returns advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's
- * host reports.
- */
-export function adviceFor({ at, why }: CopyMark): string {
-  if (why.includes(CANNOT_START))
-    return `It is armed once ${at} has what it needs, or once its rule names a standby that has.`
-  if (/no witness|no majority/.test(why)) return ADD_WITNESS
-  if (why.includes('no room')) return `Free memory on ${at}, or add a host.`
-  if (why.includes('full disk')) return `Free disk space on ${at}.`
-  return 'It is armed as soon as that has passed.'
+export function cannotStart({ cause, why }: Reason<Words>): Reason {
+  const text = spelled(why)
+  const subject = /^(has|is|lacks|cannot|runs|does) /.test(text) ? 'it ' : ''
+  return because(cause.code === 'other' ? 'host-lacks' : cause, `cannot start it: ${subject}${text}`)
 }

@@ -4,6 +4,7 @@ import type { ImageId } from '../../protocols/ids.ts'
 import type { Grant } from '../../storage/records.ts'
 import type { VmSpec } from './spec.ts'
 import { diskIn, isGap, MIB } from './disk-slots.ts'
+import { because } from '../../protocols/causes.ts'
 
 /**
  * How the disks on a host compare with a disk state:
@@ -37,12 +38,7 @@ export const areDisksOf = (
   madeFor: string | undefined,
 ): boolean => (origin === undefined || origin.id === madeFor) && compareDisks(madeFrom, disks) !== 'stale'
 
-export const DELETION_LOST = 'no host has it: a recovery of the log has lost its deletion'
-export const PASSED_ON =
-  'this host has passed it on, and the host that has it has not reported since a recovery'
-/** The end of a VM's `why`, if a standby has taken the VM over and cannot find its copy. */
-export const COPY_LOST = 'was to go on is not on this host'
-export const DISKS_LOST = 'its disks are missing on its host, and are not made again'
+export const DISKS_LOST = because('disks-lost', 'its disks are missing on its host, and are not made again')
 
 /** Returns the disks that a host has to add to its existing disks. */
 export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): DiskState =>

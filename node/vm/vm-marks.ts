@@ -2,6 +2,7 @@
 import type { COPY_STATES } from '../../protocols/pairs.ts'
 import type { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import type { HealthMark } from '../../protocols/health.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 /**
  * The state of a VM's synchronous copy. `at` is the name of the standby, or empty if there is none. `why` says why the
@@ -11,6 +12,7 @@ export type CopyMark = {
   readonly state: (typeof COPY_STATES)[number]
   readonly at: string
   readonly why: string
+  readonly cause?: Cause | undefined
   readonly isAutomatic?: boolean | undefined
   /**
    * The time since which the copy has not met the VM's spec. It is absent for the first few seconds, which are not a
@@ -27,6 +29,8 @@ type TakeoverMark = {
 }
 
 export type VmMarks = {
+  /** The cause of the VM's `why`. */
+  readonly cause?: Cause | undefined
   readonly takeover?: TakeoverMark | undefined
   readonly copy?: CopyMark | undefined
   readonly health?: HealthMark | undefined
@@ -39,12 +43,15 @@ export type VmMarks = {
     | {
         readonly kind: 'backup' | 'drill'
         readonly why: string
+        readonly cause?: Cause | undefined
         readonly to?: string | undefined
         readonly via?: string | undefined
       }
     | undefined
   readonly safeAt?: string | undefined
-  readonly unprotected?: { readonly kind: 'late' | 'paused'; readonly why: string } | undefined
+  readonly unprotected?:
+    | { readonly kind: 'late' | 'paused'; readonly why: string; readonly cause?: Cause | undefined }
+    | undefined
 }
 
 /** Returns the marks that are set, without the other fields of `vm`. */
@@ -52,30 +59,25 @@ export function marksOf(vm: VmMarks | undefined) {
   const { asRoot, backupFault, copy, deviceFault, health, runsWith, safeAt, slow, takeover, unprotected } =
     vm ?? {}
   return {
+    ...(vm?.cause && { cause: vm.cause }),
     ...(slow && { slow }),
     ...(vm?.lacksDisks && { lacksDisks: vm.lacksDisks }),
     ...(deviceFault && { deviceFault }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
-    ...(backupFault && { backupFault: withRule(backupFault) }),
+    ...(backupFault && { backupFault: withoutUnset(backupFault) }),
     ...(takeover && { takeover }),
     ...(health && { health }),
     ...(copy && { copy: withoutUnset(copy) }),
     ...(safeAt && { safeAt }),
-    ...(unprotected && { unprotected }),
+    ...(unprotected && { unprotected: withoutUnset(unprotected) }),
   }
 }
 
-const withRule = ({ to, via, ...fault }: NonNullable<VmMarks['backupFault']>) => ({
-  ...fault,
-  ...(to && via && { to, via }),
-})
-
-const withoutUnset = ({ isAutomatic, since, ...copy }: CopyMark) => ({
-  ...copy,
-  ...(isAutomatic && { isAutomatic }),
-  ...(since && { since }),
-})
+const withoutUnset = <T extends object>(mark: T) =>
+  Object.fromEntries(Object.entries(mark).filter(([, value]) => value !== undefined)) as {
+    [K in keyof T]: Exclude<T[K], undefined>
+  }
 
 /** Returns the CPUs and memory of the running guest, or those of the next start if the VM is off. */
 export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNullable<VmMarks['runsWith']> =>

@@ -48,6 +48,7 @@ import { TAKEOVER_KINDS } from '../points.ts'
 import { HEALTH_STATES } from '../health.ts'
 import { PURPOSES_MAX } from '../traffic.ts'
 import { fleetReport } from '../fleets.ts'
+import { readCause } from '../causes.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -56,6 +57,8 @@ export const compactTopic = (mesh: string): string => `/godwit/${mesh}/sites/2`
 
 const counter = integer(0, 2 ** 53 - 1)
 const share = number(0, 1)
+/** The code of the reason `why` (causes.ts). Releases up to 0.2.0 omit it. */
+const cause = optional(readCause)
 
 /**
  * Linux's pressure stall information: the part of the last 10 s in which some, or all, tasks waited for the resource.
@@ -126,6 +129,7 @@ const poolFault = record({
   pool: text(32),
   path: clipped(400),
   why: clipped(200),
+  cause,
   stops: clipped(400),
   link: clipped(400),
 })
@@ -227,6 +231,7 @@ const vmState = known('unknown', ...VM_STATES)
 
 /** The fields that flag unusual conditions of a VM. */
 const vmMarks = {
+  cause,
   /** Whether an operation of the host on this VM is taking much longer than it should. */
   slow: optional(boolean),
   /** Set if the VM's disks are missing from its host. `hasPoint` says whether the host holds a recovery point of the VM. */
@@ -244,12 +249,13 @@ const vmMarks = {
     record({
       kind: known('backup', 'drill'),
       why: clipped(UNPROTECTED_WHY_MAX),
+      cause,
       to: optional(clipped(4_096)),
       via: optional(clipped(128)),
     }),
   ),
   /** Set if a replica of the VM is late, or no recovery points are being made. */
-  unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
+  unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX), cause })),
   /** Set if the VM was recently taken over from a lost host. The times are in ISO 8601. */
   takeover: optional(
     record({ from: text(128, 0), how: known(...TAKEOVER_KINDS), at: text(32), stateAt: text(32) }),
@@ -260,6 +266,7 @@ const vmMarks = {
       state: known(...COPY_STATES),
       at: text(64, 0),
       why: clipped(UNPROTECTED_WHY_MAX),
+      cause,
       isAutomatic: optional(boolean),
       since: optional(text(32)),
     }),

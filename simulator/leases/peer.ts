@@ -18,6 +18,7 @@ import type { Machine } from './machine.ts'
 import { Reconciler } from './reconciler.ts'
 import { VM } from './vm.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
+import { because } from '../../protocols/causes.ts'
 
 /** The time after which a silent peer counts as lost. */
 const LOST_MS = 8_000
@@ -191,16 +192,19 @@ export class Peer {
       grants: () => (machine.grant === undefined ? [] : [machine.grant]),
       wishOf: () => site.wish,
       whyAlone: () => undefined,
-      whyAway: (host) => (isLost(site.machine(host) ?? machine) ? 'is lost' : undefined),
+      whyAway: (host) =>
+        isLost(site.machine(host) ?? machine) ? because('temporary', 'is lost') : undefined,
       choose(_, { preferred }, except) {
         const able = site.hosts.filter((each) => !except.includes(each.id) && !isLost(each))
         const host = able.find(({ id }) => preferred.includes(id)) ?? able[0]
-        return host === undefined ? { why: 'no other host is there' } : { host: host.id }
+        return host === undefined ? because('no-standby', 'no other host is there') : { host: host.id }
       },
       whyNoMajority() {
         const { voters } = machine.log
         const others = voters.filter((each) => each !== machine && !isLost(each))
-        return 2 * others.length > voters.length ? undefined : 'its site has no majority without its host'
+        return 2 * others.length > voters.length
+          ? undefined
+          : because('no-witness', 'its site has no majority without its host')
       },
       seed: (vm, done) =>
         void this.life.clock.after(site.workMs(), () => {

@@ -69,6 +69,7 @@ const IDLE_PEER: Uses = {
   'node/features/failover/{setup.ts,pairing}': 'the leases of guests must not wait for a module',
   'node/features/images/{fleet-references.ts,store}': 'serves chunks, and keeps images from being pruned',
   'node/features/volumes/{host-volumes,shelf}.ts': 'any host may be handed the volumes of one that drains',
+  'node/features/older-peers/sentences.ts': 'a host of an older release may report at any time',
   'node/features/vms/device-release.ts': 'a loop of every host',
   'node/features/volumes/views.ts': 'any answer may need the hint of a volume',
   'node/features/backups/backup-turns.ts': "each report of a VM reads its backup's fault",

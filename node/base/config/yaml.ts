@@ -42,7 +42,9 @@ export type Parse<S extends z.ZodType> = {
 
 type Issue = z.core.$ZodIssue
 export type Path = readonly PropertyKey[]
-export type Mistake = { readonly path: Path; readonly why: string }
+/** Says whether a mistake lies in a document's own text, or in a cell of a table that fills a placeholder. */
+export type MistakeKind = 'of-text' | 'empty-cell' | 'mistyped-cell'
+export type Mistake = { readonly path: Path; readonly why: string; readonly kind?: MistakeKind }
 export type Checked<T> = { readonly value: T } | Mistake
 type Source = Omit<Parse<z.ZodType>, 'schema' | 'within'>
 
@@ -173,7 +175,9 @@ export function checkValue<S extends z.ZodType>(
   const issue = issues.find(({ code: kind }) => kind === 'unrecognized_keys') ?? issues[0]
   if (issue === undefined) return { path: [], why: 'is refused' }
   const { path } = issue
-  if (issue.code !== 'unrecognized_keys') return { path, why: explain(issue, valueAt(value, path)) }
+  const kind = issue.code === 'custom' && (issue.params?.['kind'] as MistakeKind | undefined)
+  if (issue.code !== 'unrecognized_keys')
+    return { path, why: explain(issue, valueAt(value, path)), ...(kind && { kind }) }
   const [unknown = ''] = issue.keys
   const known = Object.keys(defOf(schemaAt(schema, path) ?? schema).shape ?? {})
   const near =
@@ -181,6 +185,7 @@ export function checkValue<S extends z.ZodType>(
     nearest(unknown, [...known, ...Object.keys(aliases)])
   return {
     path: [...path, unknown],
+    kind: 'of-text',
     why: `unknown key${near === undefined ? '' : `; did you mean ${near}?`}`,
   }
 }

@@ -1,5 +1,5 @@
 /** `init` and `join`: make the data folder of a new peer, and keep its options for `up`. */
-import { describeFailure, type Failure, GodwitError } from '../../../protocols/errors.ts'
+import { type Failure, GodwitError } from '../../../protocols/errors.ts'
 import type { Token } from '../../../protocols/join/token.ts'
 import type { Read } from '../../base/config/config.ts'
 import type { Flags } from '../../base/config/config-keys.ts'
@@ -12,6 +12,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { shellWords } from '../../endpoints/status/page/markup.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
+import { spelled } from '../../../protocols/phrases.ts'
 
 const KEEPS =
   'It keeps its options in /etc/godwit/config.yaml, or ~/.config/godwit/config.yaml without root, unless that file exists, or ' +
@@ -128,7 +129,10 @@ function advise(session: Session, failure: Failure, name: string): void {
     (failure.code === 'PEER_UNREACHABLE' && failure.tried === undefined)
   )
     session.note('the mesh may have admitted this peer: repeat the command, with this token or a new one')
-  else if (failure.code === 'ILLEGAL_STATE' && describeFailure(failure).includes('joined again'))
+  else if (
+    failure.code === 'ILLEGAL_STATE' &&
+    spelled(failure.wanted) === spelled({ say: 'joined-again' } as const)
+  )
     session.note(
       `if its join was completed: godwit up. Otherwise first, on another peer: godwit peer remove ${name} --force`,
     )

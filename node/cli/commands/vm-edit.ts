@@ -13,7 +13,7 @@ import { must } from '../../../protocols/outcome.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { isAtTerminal, isYes } from '../input/confirmation.ts'
-import { usage } from '../failures.ts'
+import { causeOfError, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readText } from '../input/text-input.ts'
 import { VM } from './arguments.ts'
@@ -80,7 +80,7 @@ async function edit(session: Session): Promise<number> {
       return exit
     } catch (error) {
       const { message } = error as Error
-      const isOutdated = message.includes('since it was read')
+      const isOutdated = (await causeOfError(error)).code === 'spec-outdated'
       if (!isOutdated && isAtTerminal(session) && (await isYes(session, `${message}. Edit it again?`)))
         continue
       session.note(

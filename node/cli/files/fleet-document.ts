@@ -125,7 +125,7 @@ function renderWith<T extends Partial<Pick<Rendered, 'spec' | 'timeZone'>>>(
 }
 
 /** Throws a mistake at the table cell that supplied the wrong value, or at the template if no cell did. */
-export function blame(source: Source, { cells, refuse }: Row, { path, why }: Mistake): never {
+export function blame(source: Source, { cells, refuse }: Row, { kind, path, why }: Mistake): never {
   const { file, key, line } = source.failure({ path, why })
   const alias = Object.entries(SPEC_ALIASES).find(([, stored]) => stored === path.at(-1))?.[0] ?? ''
   const parent = valueAt(source.value, path.slice(0, -1))
@@ -133,13 +133,11 @@ export function blame(source: Source, { cells, refuse }: Row, { path, why }: Mis
     key === 'defaults.timezone'
       ? '${site.timezone}'
       : (valueAt(source.value, path) ?? valueAt(parent, [alias]) ?? parent)
-  const [empty] = why.includes('is empty') ? columnsIn(why) : []
+  const [empty] = kind === 'empty-cell' ? columnsIn(why) : []
   if (empty !== undefined) return refuse(empty, `is empty, and ${file} has no default for it`)
   const isOfTemplate =
-    typeof written !== 'string' ||
-    key.includes('cloudInit') ||
-    /\$\{|placeholder|shell would|unknown key|secret/.test(why)
-  const used = why.includes('which is no !!') ? columnsIn(why) : isOfTemplate ? [] : columnsIn(written)
+    typeof written !== 'string' || key.includes('cloudInit') || kind === 'of-text' || path[0] === 'secrets'
+  const used = kind === 'mistyped-cell' ? columnsIn(why) : isOfTemplate ? [] : columnsIn(written)
   const column = used.find((each) => Object.hasOwn(cells, each) && cells[each] !== '')
   if (column !== undefined)
     return refuse(

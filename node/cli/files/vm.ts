@@ -23,7 +23,7 @@ import { withSizeAlias } from '../../vm/spec-size.ts'
 import { writtenSpec } from '../../vm/spec-text.ts'
 import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
 import { isWithheld } from '../../vm/withheld-user-data.ts'
-import { unlessOlder } from '../failures.ts'
+import { causeOfError, unlessOlder } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import { untilRunning } from '../waits/start.ts'
 import { checked, mistake, type Source } from './documents.ts'
@@ -367,7 +367,8 @@ async function dryRun<T>(
       failure.used + failure.more <= (quota[failure.resource as keyof typeof quota] ?? Infinity)
     )
       return undefined
-    if (failure.code === 'USAGE' && message.startsWith('disk ')) mistake(source, ['disks'], message)
+    if (failure.code === 'USAGE' && (await causeOfError(error)).code === 'bad-disk')
+      mistake(source, ['disks'], message)
     if (failure.code !== 'NOT_FOUND') throw error
     const { name, what } = failure
     if (world.declares(what, name) || world.declares(what, inSite(site, name))) return undefined

@@ -4,7 +4,7 @@
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
-import { adviceFor, describeCopy } from '../../vm/copy-advice.ts'
+import { describeCopy } from '../../vm/copy-advice.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { type CopyMark, isHostSilent } from '../../vm/vm-marks.ts'
 import type { OptionRow } from '../command.ts'
@@ -93,11 +93,15 @@ function isReached(copy: CopyMark, isAutomatic: boolean, forMs: number): boolean
   return copy.state === 'in-sync' && (!isAutomatic || (copy.since !== undefined && forMs >= CHOICE_MS))
 }
 
-function sayReached(session: Session, { host, name }: VmView, copy: CopyMark): void {
+async function sayReached(session: Session, { host, name }: VmView, copy: CopyMark): Promise<void> {
   if (copy.state === 'armed')
     return session.note(`${name} is armed: ${copy.at} takes it over if ${host} is lost`)
   session.note(`${name} is in sync: each flushed write is on ${host} and ${copy.at}`)
-  if (copy.isAutomatic === true) session.warn([`${name} is not armed: ${copy.why}. ${adviceFor(copy)}`])
-  else
-    session.note(`no host takes it over by itself; for that: godwit vm protect ${name} --failover automatic`)
+  if (copy.isAutomatic !== true)
+    return session.note(
+      `no host takes it over by itself; for that: godwit vm protect ${name} --failover automatic`,
+    )
+  const { howToArm } = await import('../../features/monitoring/problems/advice.ts')
+  const older = await import('../../features/older-peers/sentences.ts')
+  session.warn([`${name} is not armed: ${copy.why}. ${howToArm({ ...copy, cause: older.causeIn(copy) })}`])
 }

@@ -1,12 +1,14 @@
 /** The failures that many parts of the drivers report. `vm` is the name of the guest, where it is known. */
 import { type Epoch, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
+import type { Cause } from '../../../protocols/causes.ts'
+import { shortened } from '../../base/text.ts'
 
 /** The maximum length of the reason in a failure. */
 export const WHY_CHARS_MAX = 300
 
-export const qemuFailure = (vm: string, why: string): GodwitError =>
-  new GodwitError({ code: 'HYPERVISOR', vm, why: why.slice(0, WHY_CHARS_MAX) })
+export const qemuFailure = (vm: string, why: string, cause?: Cause): GodwitError =>
+  new GodwitError({ code: 'HYPERVISOR', vm, why: shortened(why, WHY_CHARS_MAX), ...(cause && { cause }) })
 
 export const wrongState = (vm: string, state: string, wanted: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted })

@@ -12,6 +12,7 @@ import type { GodwitError } from '../../../protocols/errors.ts'
 import { qemuFailure, wrongState } from './failures.ts'
 import { LOCK_HELD, type MachineFolder, type Processes, readProcesses, readTail } from './machine-folder.ts'
 import { POLL_MS } from './waits.ts'
+import type { Reason } from '../../../protocols/causes.ts'
 
 const KEEPER = join(import.meta.dirname, 'keeper.sh')
 /**
@@ -104,11 +105,12 @@ export async function startFailure(
   folder: MachineFolder,
   vm: string,
   otherwise: string,
-  explained: (line: string, vm: string, log: readonly string[]) => string = (line) => line,
+  explained: (line: string, vm: string, log: readonly string[]) => Reason | undefined = () => undefined,
 ): Promise<GodwitError> {
   const lines = await messages(folder)
   const lastLine = lines.findLast((line) => !line.includes('warning:')) ?? ''
-  return qemuFailure(vm, explained(lastLine, vm, lines) || otherwise)
+  const { cause, why = lastLine } = explained(lastLine, vm, lines) ?? {}
+  return qemuFailure(vm, why || otherwise, cause)
 }
 
 /**

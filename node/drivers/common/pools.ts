@@ -27,6 +27,7 @@ import { fileSystemOf } from './file-system.ts'
 import { readJson } from './host-files.ts'
 import { idle, pacedTurns, turns, unlessAborted } from './waits.ts'
 import { writeProbe } from '../../../storage/files/system/write-probe.ts'
+import { because, type Reason } from '../../../protocols/causes.ts'
 
 /**
  * `lookMs` is the interval of probes, each of which syncs a write. `hangMs` is their timeout, because a busy disk may
@@ -120,7 +121,7 @@ export class Pool implements Mount {
   readonly #reading = pacedTurns(READS_MAX, READ_TURN_MS)
   #room: Room
   #recorded = ''
-  #fault: string | undefined = 'does not answer'
+  #fault: Reason | undefined = because('other', 'does not answer')
   #present = new AbortController()
   #looking: Promise<void> | undefined
   #isMeasuring = false
@@ -234,7 +235,7 @@ export class Pool implements Mount {
     const { capacity = this.#room.totalBytes, isNamed, link } = this.#terms
     if (!isNamed && this.contents.length === 0 && !this.#hasChunks) return undefined
     const vms = this.contents.flatMap((path) => /^vms\/(.+)/.exec(path)?.[1] ?? [])
-    const away = this.isAway && { away: { why: this.#fault ?? 'is being read', link } }
+    const away = this.isAway && { away: { why: 'is being read', ...this.#fault, link } }
     const other = this.#sharesWith()
     // A shared pool's capacity counts if the operator has allowed the sharing and set a capacity, which divides the
     // file system.
@@ -372,8 +373,8 @@ export class Pool implements Mount {
     this.#room = { totalBytes: blocks * bsize, freeBytes: bavail * bsize }
   }
 
-  #fail(why: string): void {
-    this.#fault = why
+  #fail(why: string | Reason): void {
+    this.#fault = typeof why === 'string' ? because('other', why) : why
     this.#present.abort(this.#error())
   }
 
@@ -381,7 +382,7 @@ export class Pool implements Mount {
     return new GodwitError({
       code: 'IO',
       path: dirname(this.folder),
-      why: `pool ${this.name} ${this.#fault ?? 'is being read'}`,
+      why: `pool ${this.name} ${this.#fault?.why ?? 'is being read'}`,
     })
   }
 }

@@ -140,7 +140,7 @@ function deviceSteps(name: string, card: Card): Step[] {
         'ask',
         socket,
         JSON.stringify({ execute: 'add_hostfwd', arguments: request }),
-        portInUse(name, forward),
+        portInUse(name, forward).why,
       ]
     }),
     ...(card.forwards?.length ? [['backlog', BACKLOG, `slirp4netns for eth${index}`] as const] : []),

@@ -26,5 +26,7 @@ export async function checkStart(spec: VmSpec, folders: Readonly<Record<string, 
   await checkBridges(spec)
   const missing = foldersOf(spec).find((each) => !Object.hasOwn(folders, each))
   if (missing !== undefined)
-    throw qemuFailure(name, `its host has no folder ${missing}: add it to \`folders\` in its configuration`)
+    throw qemuFailure(name, `its host has no folder ${missing}: add it to \`folders\` in its configuration`, {
+      code: 'host-lacks',
+    })
 }

@@ -48,6 +48,8 @@ import { checkStart } from './start-check.ts'
 import { membersOf } from '../../vm/container-members.ts'
 import { portOf } from '../network/linux/bridge-ports.ts'
 import { emptyingOf } from '../qemu/disks/folder/emptying.ts'
+import { forwardsOf } from '../../vm/forwards.ts'
+import { portInUse } from '../qemu/start-messages.ts'
 
 /**
  * A start fails if the file system tools in CHECKERS do no I/O for this long. There is no total limit, because they
@@ -146,12 +148,15 @@ export async function startContainer(
     const hasRun = runs() || (await messages(folder)).includes('started')
     if (hasRun && (isIdle || !(await failsAtOnce(folder)))) return { record, processes }
     await signalProcess(processes.guest, 'SIGKILL')
+    // The supervisor prints the text that its plan has for the step that failed.
+    const planned = forwardsOf(machine.spec.nics).map((forward) => portInUse(name, forward))
     throw await startFailure(
       folder,
       name,
       isOver
         ? 'its supervisor has ended'
         : `the check of its disks has stood still for ${STALL_MS / 60_000} minutes`,
+      (line) => planned.find(({ why }) => line.includes(why)),
     )
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await clearAway(folder, record)
@@ -200,13 +205,15 @@ function cardsOf({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promi
     if (network !== undefined) {
       const refuse = (why: string): Promise<never> =>
         Promise.reject(qemuFailure(name, `network ${network}: ${why}`))
-      if (taps === undefined) return refuse('this host has no routers')
+      if (taps === undefined)
+        throw qemuFailure(name, `network ${network}: this host has no routers`, { code: 'host-lacks' })
       return networkCard(nic, await taps.vethOf(vm, network).catch((error: Error) => refuse(error.message)))
     }
     if (bridge === undefined) return userCard(nic)
     // The bridge port gets a random name, because Linux removes the port of an earlier start only after a delay.
     const port = { ...portOf(nic), name: `gwc${randomUUID().slice(-10)}` }
-    if (port.mtu === 0) throw qemuFailure(name, `its host has no bridge ${bridge}`)
+    if (port.mtu === 0)
+      throw qemuFailure(name, `its host has no bridge ${bridge}`, { code: 'no-bridge', bridge })
     return { ...nic, mtu: port.mtu, port }
   })
   return Promise.all(cards)

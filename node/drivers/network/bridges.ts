@@ -66,7 +66,7 @@ export async function deniedBridges(
  */
 export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE_CONF): Promise<void> {
   const refuse = (why: string): never => {
-    throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+    throw new GodwitError({ code: 'HYPERVISOR', vm: name, why, cause: { code: 'host-lacks' } })
   }
   const bridges = nics.flatMap(({ bridge, vlan }) => (bridge === undefined ? [] : [{ bridge, vlan }]))
   if (bridges.length === 0) return

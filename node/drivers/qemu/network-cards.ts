@@ -7,6 +7,7 @@ import { namespaceDescriptor, tapDescriptor, type Taps } from '../network/taps.t
 import { qemuFailure } from '../common/failures.ts'
 import type { QemuMachine } from './machine.ts'
 import { programsOf } from '../common/tools.ts'
+import type { Cause } from '../../../protocols/causes.ts'
 
 /** The number of the setns system call, by Node's name of the architecture. */
 const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }
@@ -23,8 +24,10 @@ export async function networkJoiner(
   const setns = SETNS[process.arch]
   for (const [index, { network }] of spec.nics.entries()) {
     if (network === undefined) continue
-    const refusal = (why: string): Error => qemuFailure(name, `network ${network}: ${why}`)
-    if (taps === undefined || setns === undefined) throw refusal('this host has no routers')
+    const refusal = (why: string, cause?: Cause): Error =>
+      qemuFailure(name, `network ${network}: ${why}`, cause)
+    if (taps === undefined || setns === undefined)
+      throw refusal('this host has no routers', { code: 'host-lacks' })
     const tap = await taps.tapOf(vm, network).catch((error: Error) => Promise.reject(refusal(error.message)))
     cards.push(tapDescriptor(index), tap.name, namespaceDescriptor(index), tap.namespace)
   }

@@ -2,20 +2,24 @@
 
 import { listFeatures } from '../../vm/cpu-levels.ts'
 import { QEMU_MIN } from './command-line.ts'
+import { because, type Reason } from '../../../protocols/causes.ts'
 
 /** Matches the prefix of QEMU's messages: an optional VM name, and the name of the program. */
 export const LINE_PREFIX = /^(?:\S+: )?qemu-system-\w+: /
 
-type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
+type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string | Reason
 
 export const portInUse = (
   vm: string,
   { address, port, protocol }: { address: string; port: number; protocol: string },
-): string =>
-  (address === ''
-    ? `port ${port}/${protocol} of its host is in use`
-    : `port ${port}/${protocol} of its host is in use at ${address}, or that is no address of the host`) +
-  `; \`godwit vm set ${vm} --forward HOSTPORT:PORT\` chooses another`
+): Reason =>
+  because(
+    { code: 'port-in-use', port: `${port}/${protocol}` },
+    (address === ''
+      ? `port ${port}/${protocol} of its host is in use`
+      : `port ${port}/${protocol} of its host is in use at ${address}, or that is no address of the host`) +
+      `; \`godwit vm set ${vm} --forward HOSTPORT:PORT\` chooses another`,
+  )
 
 const ROWS: readonly (readonly [RegExp, Explain])[] = [
   [
@@ -37,6 +41,7 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
     ([, address]) =>
       `its host cannot isolate the PCI device ${address}: switch on interrupt remapping in the setup of the machine`,
   ],
+  [/.*bridge.*/, ([line = '']) => because('host-lacks', line.replace(LINE_PREFIX, ''))],
   // The last line of the log may be only the advice that QEMU prints after this error, so the advice is matched too.
   [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],
   [
@@ -54,10 +59,12 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
  * Returns a plain explanation of QEMU's error line, or the line without its prefix if the error is unknown.
  * @param log All lines that QEMU has printed during this start.
  */
-export function explained(line: string, vm: string, log: readonly string[] = []): string {
+export function explained(line: string, vm: string, log: readonly string[] = []): Reason {
   for (const [pattern, explain] of ROWS) {
     const found = pattern.exec(line)
-    if (found !== null) return explain(found, vm, log)
+    if (found === null) continue
+    const reason = explain(found, vm, log)
+    return typeof reason === 'string' ? because('other', reason) : reason
   }
-  return line.replace(LINE_PREFIX, '')
+  return because('other', line.replace(LINE_PREFIX, ''))
 }

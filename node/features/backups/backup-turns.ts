@@ -6,15 +6,16 @@
 import type { Clock } from '../../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { type Backups, silentPlace } from '../../../storage/backup/backups.ts'
-import { shortened } from '../../base/text.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import { parseSpan } from '../../vm/protection.ts'
 import type { BackupRule } from '../../vm/spec-protection.ts'
 import type { VmMarks } from '../../vm/vm-marks.ts'
+import { because, type Cause } from '../../../protocols/causes.ts'
+import { forGossip, reasonOf } from '../../base/reasons.ts'
+import { causeIn } from '../older-peers/sentences.ts'
 
 type Ports = {
   readonly backups?: Pick<Backups, 'isSilent'> | undefined
@@ -22,8 +23,11 @@ type Ports = {
   readonly events: Events
 }
 
-/** The reasons why the last backup and the last restore drill failed. A reason is empty after a success. */
-type Whys = { readonly backup: string; readonly drill: string }
+/**
+ * The reasons why the last backup and the last restore drill failed. A reason is empty after a success. `cause` belongs
+ * to `backup`.
+ */
+type Whys = { readonly backup: string; readonly drill: string; readonly cause?: Cause | undefined }
 type Answer = Whys & { readonly isPending?: boolean | undefined }
 type Wanted = { readonly vm: VmId; readonly name: string; readonly rule: BackupRule }
 
@@ -31,6 +35,7 @@ type Asking = { wanted: Wanted; whys: Whys; nextMs: number; heardMs: number; fai
 
 type Turn = {
   why: string
+  cause?: Cause
   drillWhy: string
   /** The backup rule, as JSON, from which `notBeforeMs` was computed. It is empty until the first run has ended. */
   rule: string
@@ -103,7 +108,9 @@ export class BackupTurns {
       const failing = own.find(({ whys }) => whys[kind] !== '')
       if (failing === undefined) continue
       const { to, via } = failing.wanted.rule
-      return { backupFault: { kind, why: shortened(failing.whys[kind], UNPROTECTED_WHY_MAX), to, via } }
+      const why = failing.whys[kind]
+      const cause = kind === 'backup' ? causeIn({ ...failing.whys, why }) : 'other'
+      return { backupFault: { kind, ...forGossip(because(cause, why)), to, via } }
     }
     return {}
   }
@@ -146,7 +153,11 @@ export class BackupTurns {
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
     // A writer that has left the mesh is reported at once, without waiting for SILENT_MS.
     else if (outcome.failure.code === 'NOT_FOUND' || nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
-      asking.whys = { ...before, backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}` }
+      asking.whys = {
+        ...before,
+        backup: `${rule.via} writes them: ${describeFailure(outcome.failure)}`,
+        cause: reasonOf(outcome.failure).cause,
+      }
     const why = asking.whys.backup
     if (why !== '' && before.backup === '')
       this.#events.record('backup-failed', { vm, name, place: rule.to, why })
@@ -189,8 +200,10 @@ export class BackupTurns {
     const whyLate = isLate ? `a backup to ${to} has been due for more than ${every}, and has not ended` : ''
     const whySilent = this.#isSilent(to) ? describeFailure(silentPlace(to).failure) : ''
     const isPending = turn.rule === '' && !isLate && whySilent === ''
+    const backup = whySilent || turn.why || whyLate
     return {
-      backup: whySilent || turn.why || whyLate,
+      backup,
+      ...(backup !== '' && { cause: backup === turn.why ? turn.cause : { code: 'temporary' } }),
       drill: drill === undefined ? '' : turn.drillWhy,
       isPending,
     }
@@ -233,7 +246,7 @@ export class BackupTurns {
     turn.rule = JSON.stringify(rule)
     turn.notBeforeMs = this.#clock.nowMs() + Math.min(waitMs, LOOK_MS)
     if (outcome.ok) Object.assign(turn, { why: '', failures: 0 })
-    else if (outcome.failure.code !== 'CANCELLED') turn.why = describeFailure(outcome.failure).slice(0, 500)
+    else if (outcome.failure.code !== 'CANCELLED') Object.assign(turn, forGossip(reasonOf(outcome.failure)))
   }
 
   /**

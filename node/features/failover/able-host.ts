@@ -8,8 +8,10 @@ import type { Host } from '../../placement/filters.ts'
 import { ask } from '../../toolkit/ask.ts'
 import { cannotStart } from '../../vm/copy-advice.ts'
 import { whyNoStartHere } from '../moves/start-here.ts'
-import { lacksOf } from './standby-preparation.ts'
+import { sentenceFor } from './standby-preparation.ts'
 import type { Context, Handlers } from './context.ts'
+import { because } from '../../../protocols/causes.ts'
+import { causeIn } from '../older-peers/sentences.ts'
 
 /**
  * The timeout for one host's start check. It is short because the check reads only a few small files, and one request
@@ -23,7 +25,8 @@ export const START_CHECK = {
   *'failover.start-check'(context, { params: { isDrill, spec, vm } }) {
     // A drill is passed on to the check, because the original VM still runs then, and may hold its ports on this
     // machine.
-    return lacksOf(yield* whyNoStartHere(context, { id: vm, spec }, isDrill))
+    const lacks = yield* whyNoStartHere(context, { id: vm, spec }, isDrill)
+    return lacks ? { lacks: sentenceFor(context, lacks), cause: lacks.cause } : {}
   },
 } satisfies Handlers
 
@@ -46,8 +49,9 @@ export function* withoutUnableHosts(
     )
     // A host that sleeps, or has an older version, is judged by what it has published.
     if (!answer.ok || answer.value.lacks === undefined) break
-    const why = cannotStart(answer.value.lacks)
-    hosts = hosts.map((host) => (host.id === chosen ? { ...host, available: false, why } : host))
+    const { cause, lacks: why } = answer.value
+    const reason = cannotStart(because(causeIn({ cause, why }), why))
+    hosts = hosts.map((host) => (host.id === chosen ? { ...host, available: false, ...reason } : host))
   }
   return hosts
 }

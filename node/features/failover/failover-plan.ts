@@ -77,7 +77,7 @@ export const FAILOVER_PLAN = {
     if (vm === undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: point.name })
     if (specOf(vm).policy === 'pinned') {
       const next = `godwit vm set ${vm.name} --policy autonomous, or a fork with --as NAME`
-      refuse({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next })
+      refuse({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next, cause: { code: 'pinned' } })
     }
     // A synchronous copy outlasts changes of the hardware, so the VM keeps its present spec (pairing/taken-spec.ts).
     const isCopy = point.cause === 'pair' && only !== undefined
@@ -101,7 +101,8 @@ export const FAILOVER_PLAN = {
     const next = request.devices
       ? `godwit vm set ${vm.name} --device '' lets it fail over without its devices`
       : `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-    refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), next })
+    const causes = placed.causes.filter(({ code }) => code !== 'temporary').slice(0, 8)
+    refuse({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), causes, next })
   },
 } satisfies Handlers
 

@@ -35,7 +35,6 @@ import { whyResting } from '../../state/sleep.ts'
 import { tpmFollower } from './pairing/tpm-follower.ts'
 import { withSiteArchs } from '../../placement/architectures.ts'
 import { hardwareNeeded } from '../../placement/needs.ts'
-import { spelled } from '../../../protocols/phrases.ts'
 import { Readiness } from './pairing/readiness.ts'
 import { imagesToStart, whyNoStart } from '../../placement/start-needs.ts'
 import { heldBy } from '../../state/inventory.ts'
@@ -47,6 +46,8 @@ import type { Pull } from '../images/store/downloads.ts'
 import type { Retention } from '../images/store/retention.ts'
 import { lookUpDisks } from '../../drivers/disks.ts'
 import { whyNotServing } from '../../observation/host-status.ts'
+import { atHost, because, type Reason } from '../../../protocols/causes.ts'
+import { causeOfAbsence } from '../../placement/filters.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -151,7 +152,7 @@ function processMarks({ clock, drivers }: Ports, deps: Dependencies): Pairs['mar
       return undefined
     if (!since.has(grant)) since.set(grant, new Date(clock.wallMs()).toISOString())
     const why = 'it was started without `isolation: vm`; restart or move it'
-    return { state: 'out-of-sync', at: '', why, since: since.get(grant) }
+    return { state: 'out-of-sync', at: '', ...because('needs-restart', why), since: since.get(grant) }
   }
 }
 
@@ -174,18 +175,20 @@ function forHost(ports: Ports, deps: Dependencies) {
   const contact = new WitnessContact(agreement.siteGroup, ports)
   const whySilent = (peer: PeerId): string | undefined =>
     whyNotServing({ agreement, config: { identity: { peer: self } }, observation: deps.observation() }, peer)
-  const whyNoDisk = (host: PeerId): string | undefined => {
+  const whyNoDisk = (host: PeerId): Reason | undefined => {
     const sample = host === self ? undefined : deps.observation().sample(host)?.sample
-    if (sample?.unknownDisksFolder !== undefined) return LACKS_FOLDER
+    if (sample?.unknownDisksFolder !== undefined) return because('no-folder', LACKS_FOLDER)
     // A host that cannot measure its disk reports a size of 0.
     const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
-    if (diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN) return 'has a full disk'
-    return sample?.writeFault && CANNOT_WRITE
+    if (diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN)
+      return because('disk-full', 'has a full disk')
+    return sample?.writeFault && because('unwritable', CANNOT_WRITE)
   }
-  const whyAway = (host: PeerId): string | undefined =>
-    refusesVms(agreement.mesh.state, host) ||
-    whyResting(agreement.site.state, host) ||
-    (whySilent(host) ?? whyNoDisk(host))
+  const whyAway = (host: PeerId): Reason | undefined => {
+    const why =
+      refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host) || whySilent(host)
+    return why === undefined ? whyNoDisk(host) : because(causeOfAbsence(logsOf(agreement), host), why)
+  }
   return {
     rpc,
     whyAway,
@@ -193,18 +196,21 @@ function forHost(ports: Ports, deps: Dependencies) {
     readinessOf: (vm) => new Readiness({ ...ports, rpc }, vm),
     grants: () => vms.grants(),
     wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
-    whyAlone: (vm) => (deps.isHandedOver(vm) || vms.isHeld(vm) ? 'it is being moved' : undefined),
+    whyAlone: (vm) =>
+      deps.isHandedOver(vm) || vms.isHeld(vm) ? because('temporary', 'it is being moved') : undefined,
     choose(vm, wish, except) {
       const record = agreement.site.state.vms[vm]
       const all = hostsOf(logsOf(agreement), vm).map((host) => {
-        const why = whyAway(host.id) ?? ''
+        const { cause, why = '' } = whyAway(host.id) ?? {}
         const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
-        return { ...host, published, available: why === '', why }
+        return { ...host, published, available: why === '', why, cause }
       })
       const hosts = withSiteArchs(all).filter(
         ({ id }) => !except.includes(id) && !isRemoved(agreement.mesh.state, id),
       )
-      return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
+      return record === undefined
+        ? because('temporary', 'its site does not know it')
+        : placeCopy(record, hosts, wish)
     },
     whyRuledOut(vm, standby) {
       const record = agreement.site.state.vms[vm]
@@ -212,12 +218,13 @@ function forHost(ports: Ports, deps: Dependencies) {
       const abilities = deps.observation().sample(standby)?.sample.abilities
       // The hardware is checked again, because the VM may have gained a TPM, for example, since its standby was chosen.
       const lacking = abilities && hardwareNeeded(specOf(record), abilities)
-      if (lacking !== undefined) return lacking
+      if (lacking !== undefined) return because('host-lacks', lacking)
       const unable = whyNoStart(record, standby, abilities, logsOf(agreement))
-      if (unable !== undefined) return cannotStart(spelled(unable))
+      if (unable !== undefined) return cannotStart(unable)
       if (specOf(record).placement === undefined) return undefined
       const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
-      return host && whyNoTakeover(record, { ...host, published: { abilities } })
+      const broken = host && whyNoTakeover(record, { ...host, published: { abilities } })
+      return broken === undefined ? undefined : because('other', broken)
     },
     whyNoMajority: () =>
       whyNoMajority(deps, (peer) =>
@@ -230,7 +237,7 @@ function forHost(ports: Ports, deps: Dependencies) {
  * Returns why the site would lose its majority after a single failure, or undefined. The site must commit the takeover
  * without the VM's host, and the disarming without the standby.
  */
-function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): string | undefined {
+function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): Reason | undefined {
   const { mesh, site } = deps.agreement
   const voters = votersOf(site.status().configuration).map(peerOf)
   const { hosts, witness } = site.state
@@ -245,12 +252,12 @@ function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): st
   )
   const names = (peers: readonly PeerId[]): string => peers.map((peer) => nameOf(deps, peer)).join(', ')
   if (lacks === 'nothing') return undefined
-  if (all.size < 3) return 'its site has no witness'
-  if (lacks === 'silent-voters') return `${names(silent)} cannot vote now`
+  if (all.size < 3) return because('no-witness', 'its site has no witness')
+  if (lacks === 'silent-voters') return atHost(names(silent), because('silent-voter', 'cannot vote now'))
   const drained = [...all].find((peer) => mesh.state.peers[peer]?.draining === true)
   return drained === undefined
-    ? `its site has ${voters.length} of the 3 voters that it needs`
-    : `${names([drained])} is drained, and has no vote`
+    ? because('few-voters', `its site has ${voters.length} of the 3 voters that it needs`)
+    : atHost(names([drained]), because('drained', 'is drained, and has no vote'))
 }
 
 function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): Wish | undefined {

@@ -5,7 +5,6 @@
  * repeatedly, because each can be lost later.
  */
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
-import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { UNPROTECTED_WHY_MAX } from '../../../protocols/limits.ts'
 import { type Outcome, refuse } from '../../../protocols/outcome.ts'
@@ -23,6 +22,9 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoStartHere } from '../moves/start-here.ts'
 import type { Context, Handlers } from './context.ts'
+import type { Reason } from '../../../protocols/causes.ts'
+import { reasonOf } from '../../base/reasons.ts'
+import { OWNED_FACTS } from '../../../protocols/features.ts'
 
 /**
  * The time that a request waits for missing inputs, well within the request's timeout. A download that is faster than
@@ -37,6 +39,8 @@ const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
 /** The pause before inputs that were complete are checked again. */
 const RECHECK_MS = 5_000
+/** Releases up to 0.2.0 refuse an answer with a longer reason. */
+const RELEASED_WHY_MAX = 120
 
 /**
  * The state of fetching one VM's start inputs. `of` identifies the inputs, and `outcome` is the result of the last
@@ -63,24 +67,24 @@ export const STANDBY_PREPARATION = {
     const outcome = yield* poll(ANSWER_MS, () => supply.outcome)
     const isListening = params.network === networkOf(ports)
     const lacks = (yield* whyNoStartHere(context, vm, isListening)) ?? whyNotBoth(context, vm)
-    const fault = outcome?.ok === false ? describeFailure(outcome.failure) : undefined
+    const fault = outcome?.ok === false ? reasonOf(outcome.failure) : undefined
     return {
-      ...lacksOf(lacks),
-      ...(fault && { fault: shortened(fault, UNPROTECTED_WHY_MAX) }),
+      ...(fault && { fault: sentenceFor(context, fault), cause: fault.cause }),
+      ...(lacks && { lacks: sentenceFor(context, lacks), cause: lacks.cause }),
       isFetching: outcome === undefined,
     }
   },
 } satisfies Handlers
 
-/** The part of an answer that says what this host lacks. */
-export const lacksOf = (why: Words | undefined): { lacks?: string } =>
-  why === undefined ? {} : { lacks: shortened(spelled(why), UNPROTECTED_WHY_MAX) }
+/** Returns a reason's sentence at a length that all peers of the site accept in an answer. */
+export const sentenceFor = ({ agreement }: Context, { why }: Reason<Words>): string =>
+  shortened(spelled(why), agreement.site.level < OWNED_FACTS ? RELEASED_WHY_MAX : UNPROTECTED_WHY_MAX)
 
 /**
  * Returns a port conflict with an older VM that this standby would take over too. Two VMs of one host can share a port
  * while the change of one VM waits for its next start. The older VM stays armed.
  */
-function whyNotBoth({ agreement, config }: Context, vm: SiteVm): string | undefined {
+function whyNotBoth({ agreement, config }: Context, vm: SiteVm): Reason | undefined {
   const older = heldBy(agreement.site.state, config.identity.peer).copies.filter(
     (other) => other.id < vm.id && specOf(other).failover === 'automatic',
   )

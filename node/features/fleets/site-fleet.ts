@@ -126,14 +126,25 @@ function* look(own: Memory): Routine<Rest> {
   const failure = steps.map(({ key }) => own.chores.get(key)?.failure).find(Boolean)
   let shown: FleetReport | undefined
   if (refused !== undefined)
-    shown = { ...report, target: refused.revision, state: 'blocked', why: describeFailure(refused.failure) }
+    shown = {
+      ...report,
+      target: refused.revision,
+      state: 'blocked',
+      why: describeFailure(refused.failure),
+      code: 'other',
+    }
   else if (unread !== undefined && report.state === 'current') {
     const why = `it cannot fetch the revision: ${describeFailure(unread)}`
-    shown = { ...report, target: newestNumber(listed), state: 'blocked', why }
+    shown = { ...report, target: newestNumber(listed), state: 'blocked', why, code: 'other' }
   } else if (report.state === 'held') shown = { ...report, target: offer?.revision ?? report.target }
   else if (failure !== undefined) {
     const isBlocked = update?.kind !== 'confirm' && report.state !== 'failed'
-    shown = { ...report, why: describeFailure(failure), ...(isBlocked && { state: 'blocked' }) }
+    shown = {
+      ...report,
+      why: describeFailure(failure),
+      code: 'other',
+      ...(isBlocked && { state: 'blocked' }),
+    }
   } else if (!isOutdated && update?.kind !== 'confirm') shown = report
   const reportInMs = shown === undefined ? Infinity : yield* publishReport(own, fleet, shown)
   const watchesTime =

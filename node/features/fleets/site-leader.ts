@@ -16,6 +16,8 @@ import { catchUp } from '../../toolkit/logs.ts'
 import { commitEntry } from './site-entries.ts'
 import { type Offer, readOffer } from './site-offers.ts'
 import type { Context } from './context.ts'
+import { shortened } from '../../base/text.ts'
+import { OWNED_FACTS } from '../../../protocols/features.ts'
 
 export const STEPS_LOOP = 'fleet-steps'
 
@@ -114,9 +116,10 @@ export function* confirm(own: Leader): Routine {
 export function* publishReport(
   own: Leader,
   fleet: SiteFleet,
-  { why, ...rest }: FleetReport,
+  { code = 'other', why, ...rest }: FleetReport,
 ): Routine<number> {
-  const report = { ...rest, ...(why && { why: why.slice(0, 300) }) }
+  const keepsCodes = own.context.agreement.site.level >= OWNED_FACTS
+  const report = { ...rest, ...(why && { why: shortened(why, 300), ...(keepsCodes && { code }) }) }
   const nowMs = own.context.ports.clock.nowMs()
   // Numbers in `why` are ignored, because the same problem may show different numbers at each attempt.
   const gist = (each: FleetReport | undefined): unknown => ({

@@ -14,6 +14,7 @@ import { uniqueNameOf } from '../../toolkit/lookup.ts'
 import { leadingOf, type Survey, survey, type SurveyedSite } from './survey.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from './context.ts'
+import { causeIn } from '../older-peers/sentences.ts'
 
 export const showFleets = (context: Context): FleetStatus[] =>
   fleetsOf(context.agreement.mesh.state).map((fleet) => showFleet(context, fleet))
@@ -131,6 +132,7 @@ function showSite(
     running: isReporterGone ? 0 : Math.max(0, (report?.running ?? 0) - down),
     changes: report?.changes ?? 0,
     conflicts: report?.conflicts ?? 0,
+    ...(report?.why && { cause: causeIn({ why: report.why, cause: report.code && { code: report.code } }) }),
     why:
       contact === 'outdated'
         ? `install godwit ${config.version} (feature level ${agreement.mesh.level}) or newer on all its hosts`

@@ -75,7 +75,7 @@ function obstacleOf(context: Context, lost: string, stranded: readonly string[])
     for (const { id } of others) {
       const lacks = whyNoStart(vm, id, observation.sample(id)?.sample.abilities, logsOf(agreement))
       if (lacks === undefined) return {}
-      why ??= `${nameOfPeer(context, id)}: ${spelled(lacks)}`
+      why ??= `${nameOfPeer(context, id)}: ${spelled(lacks.why)}`
     }
   return why === undefined ? {} : { why }
 }

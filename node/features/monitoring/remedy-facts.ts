@@ -13,7 +13,6 @@ import type { VmView } from '../../rpc/views.ts'
 import { findSite } from '../../toolkit/ask-site.ts'
 import { ask, askHere } from '../../toolkit/ask.ts'
 import { memory } from '../../toolkit/feature.ts'
-import { PASSED_ON } from '../../vm/disk-state.ts'
 import { findRemains } from '../failover/lost-site/remains.ts'
 import { askIfLost, type LostGroup } from '../failover/lost-site/removed-hosts.ts'
 import { findPoints } from '../points/catalog.ts'
@@ -99,7 +98,7 @@ function* factsFor(context: Context, { inquire, subject, topic }: Question): Rou
 function questionsOf(context: Context, known: Known): Question[] {
   const { abandonedSites = [], unledSites = [] } = known
   const vms = known.vms
-    .filter((vm) => needsDetail(vm) || vm.why === PASSED_ON || mayLackData(vm, known))
+    .filter((vm) => needsDetail(vm) || vm.cause?.code === 'passed-on' || mayLackData(vm, known))
     .slice(0, VMS_ASKED_MAX)
   const stranded = vms.filter(
     ({ hostState, site }) =>
@@ -133,7 +132,7 @@ function* askAboutSite(context: Context, name: string, known: Known, facts: Fact
     const plan = yield* askHere(context, 'site.recover.plan', { name, to, drill: false })
     const unplaced = plan.vms.find(({ point, state }) => state === 'impossible' && point !== null)
     if (plan.vms.some(({ state }) => state === 'ready')) facts.recovery = { to }
-    else if (unplaced !== undefined) facts.recovery ??= { to, refusal: unplaced.why }
+    else if (unplaced !== undefined) facts.recovery ??= { to, refusal: unplaced.why, causes: unplaced.causes }
   }
   const own = known.status.site
   yield* tryAt(own)
@@ -146,7 +145,7 @@ function* askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Fact
   const name = vm.id
   const detail = yield* askHere(context, 'vm.show', { name })
   facts.detail = detail
-  const isHostGone = vm.hostState === 'removed' || vm.why === PASSED_ON
+  const isHostGone = vm.hostState === 'removed' || vm.cause?.code === 'passed-on'
   if (!isHostGone && vm.lacksDisks === undefined) {
     facts.detail = yield* addCause(context, vm, detail, peers)
     return

@@ -71,7 +71,7 @@ export const DESTINATION_CHECKS = {
     const placed = yield* choose(context, request, hosts, given)
     if (placed.ok) return { host: placed.host }
     refuseIf(sleeperFor(context, request, hosts, given))
-    refuse(noHostFor(name, placed.reasons.slice(0, REASONS_MAX)))
+    refuse(noHostFor(name, placed.reasons.slice(0, REASONS_MAX), placed.causes))
   },
 
   /**
@@ -89,12 +89,12 @@ export const DESTINATION_CHECKS = {
     const platform = transfer?.platform(spec.arch)
     // The VM's own QEMU listens on the forwarded ports while it waits for the guest's memory, and that must not count
     // as a conflict.
-    const why = yield* whyNoStartHere(
+    const lacks = yield* whyNoStartHere(
       context,
       { id: params.vm, spec: params.spec },
       vms.moving.mayHaveMachine(params.vm),
     )
-    if (why !== undefined) refuse(refusedMove(spec.name, { host: nameOfPeer(context, self), why }))
+    if (lacks !== undefined) refuse(refusedMove(spec.name, { host: nameOfPeer(context, self), ...lacks }))
     return {
       ...(params.engine && { whyCold: whyCold(params.engine, platform, spec.cpuModel) }),
       checks: takesChecks(context, params.vm),

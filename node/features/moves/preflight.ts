@@ -85,7 +85,7 @@ function* checkAtSite(context: Context, vm: Moving, to: Target): Routine<Choice>
   if (!isOwnSite) refuseIf(whyNotTakenAlong(agreement.site.state, vm))
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
   if (peer === undefined)
-    refuse({ code: 'MOVE_REFUSED', vm: name, why: SITE_UNREACHABLE, next: 'godwit peer list' })
+    refuse({ code: 'MOVE_REFUSED', vm: name, ...SITE_UNREACHABLE, next: 'godwit peer list' })
   const question = {
     vm: id,
     name,

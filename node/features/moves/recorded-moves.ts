@@ -11,7 +11,6 @@ import { heard } from '../../../protocols/phrases.ts'
 import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
-import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
 import { askHere } from '../../toolkit/ask.ts'
 import { newJob } from '../../toolkit/jobs/jobs.ts'
@@ -90,7 +89,8 @@ function taken(context: Context, move: Recorded, job: JobView, vm: VmView | unde
     vm !== undefined &&
     vm.job !== move.m &&
     (vm.job !== '' || (vm.hostId !== move.host && vm.hostId !== move.source && move.source !== ''))
-  const isPlaced = isThere && (vm.wanted === 'stopped' || vm.state === 'running' || isPauseOfGuest(vm.why))
+  const isPlaced =
+    isThere && (vm.wanted === 'stopped' || vm.state === 'running' || vm.cause?.code === 'paused')
   return isPlaced || hasMovedOn
     ? { ...job, state: 'done', phase: 'done', result }
     : { ...job, phase: 'starting' }

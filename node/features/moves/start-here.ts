@@ -5,7 +5,6 @@
  * The answer comes from `Drivers.checkStart`, which every real start asks too. A forecast adds what a start learns only
  * by trying, such as a port that is taken or a feature that the CPU lacks.
  */
-import { describeFailure } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
@@ -19,6 +18,8 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { CANNOT_WRITE, LACKS_FOLDER } from '../../vm/disks-folder.ts'
 import type { Context } from './context.ts'
+import { because, type Reason } from '../../../protocols/causes.ts'
+import { reasonBesideVm, refusalOf } from '../../base/reasons.ts'
 
 type Candidate = { readonly id: VmId; readonly spec: string }
 
@@ -30,36 +31,38 @@ export function* whyNoStartHere(
   context: Context,
   vm: Candidate,
   isListening: boolean,
-): Routine<Words | undefined> {
+): Routine<Reason<Words> | undefined> {
   const foreseen = forecast(context, vm, isListening)
   if (foreseen !== undefined) return foreseen
   const checked = yield* attempt(waitFor((done) => context.ports.drivers.checkStart(vm, done)))
-  if (checked.ok) return undefined
-  return checked.failure.code === 'HYPERVISOR' ? checked.failure.why : describeFailure(checked.failure)
+  return checked.ok ? undefined : reasonBesideVm(checked.failure)
 }
 
 function forecast(
   { agreement, config, observation, ports }: Context,
   vm: Candidate,
   isListening: boolean,
-): Words | undefined {
+): Reason<Words> | undefined {
   const spec = specOf(vm)
   const abilities = ports.drivers.abilities()
   const [missing] = ports.drivers.missingFor(vm)
-  if (missing !== undefined) return { say: 'no-key', key: missing }
-  if (ports.drivers.disks.unknownFolder?.() !== undefined) return LACKS_FOLDER
-  if (observation.writes.fault !== undefined) return CANNOT_WRITE
+  if (missing !== undefined) return lacking({ say: 'no-key', key: missing })
+  if (ports.drivers.disks.unknownFolder?.() !== undefined) return because('no-folder', LACKS_FOLDER)
+  if (observation.writes.fault !== undefined) return because('unwritable', CANNOT_WRITE)
   const pool = ports.drivers.disks
     .pools?.()
     .find(({ away, name, vms }) => away && (name === spec.pool || vms.includes(vm.id)))
-  if (pool !== undefined) return `its pool ${pool.name} ${pool.away?.why}`
+  if (pool !== undefined) return lacking(`its pool ${pool.name} ${pool.away?.why}`)
   return (
-    whyUnableHere(vm.spec, abilities, agreement.mesh.state) ??
-    whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch)) ??
+    lacking(whyUnableHere(vm.spec, abilities, agreement.mesh.state)) ??
+    lacking(whyNoCpu(spec, ports.drivers.namedIn(vm).transfer?.platform(spec.arch))) ??
     whyNoStart(vm, config.identity.peer, abilities, logsOf(agreement)) ??
-    whyNoForward(spec, ports.host, isListening)
+    lacking(whyNoForward(spec, ports.host, isListening))
   )
 }
+
+const lacking = (why: Words | undefined): Reason<Words> | undefined =>
+  why === undefined ? undefined : refusalOf(why, 'host-lacks')
 
 function whyNoForward({ nics }: VmSpec, host: HostFacts, isListening: boolean): Words | undefined {
   const forwards = forwardsOf(nics)

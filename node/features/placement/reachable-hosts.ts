@@ -67,8 +67,8 @@ export const withFreePorts = (
   if (portsOf(vm).length === 0) return [...hosts]
   const placed = Map.groupBy(Object.values(agreement.site.state.vms), ({ host }) => host)
   return hosts.map((host) => {
-    const why = host.available ? whyPortTaken(vm, host.id, placed.get(host.id) ?? []) : undefined
-    return why === undefined ? host : { ...host, available: false, why }
+    const taken = host.available ? whyPortTaken(vm, host.id, placed.get(host.id) ?? []) : undefined
+    return taken === undefined ? host : { ...host, available: false, ...taken }
   })
 }
 

@@ -1,6 +1,6 @@
 /** Changes the spec of a VM that stays on its host. */
 import type { DiskState } from '../../../protocols/disk-state.ts'
-import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { must, refuse, refuseIf } from '../../../protocols/outcome.ts'
@@ -46,6 +46,7 @@ import { specWarnings } from './spec-warnings.ts'
 import { whyLocked } from './fleet-locks.ts'
 import { siteRule } from '../../vm/site-rule.ts'
 import type { Context, Handlers } from './context.ts'
+import { causeInFailure } from '../older-peers/sentences.ts'
 
 /**
  * The VMs whose new spec is not committed yet. A second change is refused meanwhile, because it would start from the
@@ -105,7 +106,7 @@ export const VM_CHANGES = {
         return { vm: outcome.value.name, ...context.points.ruleOf({ spec }) }
       }
       const { failure } = outcome
-      if (attempts === CONFLICT_ATTEMPTS || !isConflict(failure.code, describeFailure(failure)))
+      if (attempts === CONFLICT_ATTEMPTS || !isConflict(failure.code, causeInFailure(failure)))
         refuse(failure)
       yield* sleep(CONFLICT_PAUSE_MS)
     }
@@ -184,6 +185,7 @@ function nextSpec(context: Context, vm: SiteVm, { disks }: Learnt, params: Chang
     refuse({
       code: 'USAGE',
       why: `the spec of ${vm.name} has changed since it was read, so nothing was changed`,
+      cause: { code: 'spec-outdated' },
       next: `godwit vm show ${vm.name}`,
     })
   const written = withKernel(keepingKernel(before, must(changeSpec(before, params.changes))))
@@ -335,7 +337,7 @@ export function* proposeSpec(
     return yield* proposeSite(context, command)
   }
   const changing = changingOf(context)
-  if (changing.has(id)) refuse({ code: 'BUSY', vm: name, by: 'another vm set' })
+  if (changing.has(id)) refuse({ code: 'BUSY', vm: name, by: 'another vm set', cause: { code: 'spec-busy' } })
   changing.add(id)
   try {
     return yield* context.moves.siteTies.join({ ...next, id }, commit())

@@ -315,7 +315,11 @@ export function checkedDisks(
   for (const [index, disk] of disks.entries()) {
     const sizeMiB = diskIn(spec, index)?.sizeMiB
     if (sizeMiB !== undefined && sizeMiB * 1024 ** 2 < disk.bytes) {
-      refuse({ code: 'USAGE', why: `disk ${index}: ${sizeMiB} MiB is less than image ${disk.name} holds` })
+      refuse({
+        code: 'USAGE',
+        why: `disk ${index}: ${sizeMiB} MiB is less than image ${disk.name} holds`,
+        cause: { code: 'bad-disk' },
+      })
     }
   }
   const isMissing = (wanted: string): boolean => !Object.values(vms).some(({ name }) => name === wanted)

@@ -24,6 +24,7 @@ import { refusesRules } from '../placement/rule-checks.ts'
 import { explainedTerms } from '../placement/terms.ts'
 import { checkedDisks } from './creation.ts'
 import type { Context, Handlers } from './context.ts'
+import { because } from '../../../protocols/causes.ts'
 
 export const EXPLANATIONS = {
   *'vm.explain'(context, call) {
@@ -41,7 +42,9 @@ export const EXPLANATIONS = {
     const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
     const isPinned = staysOnHost(specOf(vm))
     const open = hosts.map((host) =>
-      isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
+      isPinned && host.id !== vm.host
+        ? { ...host, available: false, ...because('pinned', `${vm.name} is pinned`) }
+        : host,
     )
     return yield* explain(context, vm, open)
   },
@@ -66,16 +69,19 @@ function* explain(
 ): Routine<HostVerdict[]> {
   const request = requestOf(vm)
   const terms = yield* explainedTerms(context, request, hosts)
-  const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(({ host, verdict }) => ({
-    host,
-    verdict,
-    view: {
-      host: host.name,
-      id: host.id,
-      site: context.config.identity.siteName,
-      isPresent: host.id === vm.host,
-    },
-  }))
+  const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(
+    ({ cause, host, verdict }) => ({
+      host,
+      verdict,
+      view: {
+        host: host.name,
+        id: host.id,
+        site: context.config.identity.siteName,
+        isPresent: host.id === vm.host,
+        ...(cause && { cause }),
+      },
+    }),
+  )
   const scored = all
     .flatMap(({ verdict, ...rest }) => (verdict.refusal === undefined ? [{ ...verdict, ...rest }] : []))
     .sort((a, b) => b.score - a.score || Number(b.view.isPresent) - Number(a.view.isPresent))

@@ -9,7 +9,6 @@ import { STALE_MS } from '../../../protocols/limits.ts'
 import { compare } from '../../base/collections.ts'
 import { vmsIn } from '../../observation/reports.ts'
 import { isHostSilent, marksOf, type VmMarks } from '../../vm/vm-marks.ts'
-import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { openWish } from '../../reconcile/wishes.ts'
 import { takenEpoch } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -24,6 +23,8 @@ import { runOf } from '../../vm/runtimes.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from './context.ts'
 import { hostState } from '../../observation/host-status.ts'
+import type { Cause } from '../../../protocols/causes.ts'
+import { withCauses } from '../older-peers/sentences.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
@@ -174,7 +175,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       hostId: vm.host,
       epoch: printEpoch(vm.epoch),
       wanted: wantedNow(context, vm),
-      state: isDownForMove(vm, state, why) ? 'moving' : state,
+      state: isDownForMove(vm, state, marks.cause) ? 'moving' : state,
       why: why || whyLost(vm, host) || whyMoving(context, vm) || whyWished(context, vm),
       ...marks,
       ...(vm.deleting && { deleting: true }),
@@ -207,8 +208,13 @@ const whyWished = ({ vms }: Context, vm: SiteVm): string =>
  * Returns whether a VM is down because of its move. That is not the case if the guest has failed, sleeps, or was paused
  * or stopped by an operator during the move.
  */
-function isDownForMove({ move, wanted, wantedMs = 0 }: SiteVm, state: VmView['state'], why: string): boolean {
-  if (move === undefined || state === 'running' || state === 'failed' || isPauseOfGuest(why)) return false
+function isDownForMove(
+  { move, wanted, wantedMs = 0 }: SiteVm,
+  state: VmView['state'],
+  cause?: Cause,
+): boolean {
+  if (move === undefined || state === 'running' || state === 'failed' || cause?.code === 'paused')
+    return false
   return !(state === 'stopped' && wanted === 'stopped' && wantedMs > (move.markedMs ?? Infinity))
 }
 
@@ -242,7 +248,7 @@ function lookUp(context: Context, id: PeerId): Host {
       const sampled = byId?.get(vm)
       if (sampled !== undefined && seen !== undefined) return { ...sampled, ageMs: seen.ageMs }
       const asked = more?.vms.get(vm)
-      return asked && more && { ...asked, ageMs: more.ageMs }
+      return asked && more && { ...withCauses(asked), ageMs: more.ageMs }
     },
   }
 }
@@ -259,7 +265,7 @@ function reportedBy(context: Context, id: string): Map<VmId, Entry> {
   const seen = id === config.identity.site ? undefined : observation.digest(id)
   if (site === undefined || seen === undefined) return entries
   const view = (vm: ReportedVm, ageMs: number, isLate: boolean): VmView => ({
-    ...vm,
+    ...withCauses(vm),
     why: vm.why || whyLost(vm, { name: vm.host, state: hostState(context, vm.hostId) }),
     // A digest has no job ids, so the id comes from the mesh's log, which has every move between sites.
     job: vm.job || (moves[vm.id]?.state === 'intended' ? (moves[vm.id]?.m ?? '') : ''),

@@ -53,7 +53,8 @@ function* plug(context: Context, vm: VmId, keys: readonly string[]): Routine<{ k
   // The changes are computed again, because the guest may have restarted or begun to move during the download.
   const plugs = plugsOf(context, vm, spec, keys)
   if (plugs !== undefined) {
-    if (vms.grantOf(vm)?.spec !== spec) refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set' })
+    if (vms.grantOf(vm)?.spec !== spec)
+      refuse({ code: 'BUSY', vm: plugs.spec.name, by: 'another vm set', cause: { code: 'spec-busy' } })
     yield* waitFor((done) => vms.power.plug(vm, plugs, done))
   }
   return { keys: [...first.keys] }

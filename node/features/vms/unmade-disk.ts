@@ -37,9 +37,6 @@ export function findUnmadeDisk(
   return undefined
 }
 
-/**
- * Returns the id prefix of an image that the VM's host or standby has failed to download. It is parsed from the
- * reason's text, which may be truncated.
- */
-export const missingImageOf = ({ copy, why }: VmView): string | undefined =>
-  /(?:no reachable peer has|does not have)[^;]* image ([\da-f]{8,})/.exec(`${why}; ${copy?.why ?? ''}`)?.[1]
+/** Returns the id of an image that the VM's host or standby has failed to download. An older peer may give only its start. */
+export const missingImageOf = ({ cause, copy }: VmView): string | undefined =>
+  [cause, copy?.cause].find((each) => each?.code === 'no-image')?.image

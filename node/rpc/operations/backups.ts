@@ -9,6 +9,7 @@ import { backupPlace } from '../../vm/spec-backups.ts'
 import { backupRule, drillCheck, keepRule } from '../../vm/spec-protection.ts'
 import { CHOICE, shaped } from './points.ts'
 import { flag, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { causeView } from '../cause-view.ts'
 
 const backupView = z.object({
   id: z.string().describe('of the recovery point'),
@@ -141,6 +142,7 @@ export const BACKUP_QUESTIONS = {
     // still apply.
     answer: z.object({
       backup: z.string().max(2_000),
+      cause: causeView.optional(),
       drill: z.string().max(2_000),
       isPending: z.boolean().optional(),
     }),

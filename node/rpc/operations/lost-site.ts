@@ -4,6 +4,7 @@ import { SITE_VMS_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { pointView } from './points.ts'
 import { flag, job, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
 import { bridgeMap } from './vms.ts'
+import { causeView } from '../cause-view.ts'
 
 const order = named.extend({
   to: typedName.describe('site or peer that is to run its VMs'),
@@ -16,6 +17,7 @@ const vmPlan = z.object({
   name: z.string(),
   state: z.enum(['ready', 'recovered', 'impossible']),
   why: z.string().describe('why it cannot come back'),
+  causes: z.array(causeView).optional().describe('why the hosts refuse it, as codes with parameters'),
   as: z.string().describe('its name afterwards'),
   to: z.string().describe('the peer that gets it'),
   toId: z.string(),

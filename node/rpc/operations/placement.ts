@@ -4,6 +4,7 @@ import { LABELS_MAX } from '../../../protocols/limits.ts'
 import { newSpec } from '../../vm/spec-checks.ts'
 import { label, storedSpec } from '../../vm/spec.ts'
 import { flag, named, onVm, type Rows } from './row.ts'
+import { causeView } from '../cause-view.ts'
 
 const hostVerdict = z.object({
   host: z.string(),
@@ -14,6 +15,7 @@ const hostVerdict = z.object({
   score: z.number().nullable().describe('points, the sum of the parts; null for a host that is excluded'),
   parts: z.array(z.object({ of: z.string(), points: z.number() })),
   refusal: z.string().describe('what excludes the host; or empty'),
+  cause: causeView.optional(),
 })
 export type HostVerdict = z.infer<typeof hostVerdict>
 

@@ -4,6 +4,7 @@ import { SITE_STATES, type SiteFleetState } from '../../../protocols/fleets.ts'
 import { HOLDERS_TRIED_MAX, REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../../protocols/limits.ts'
 import { CONTACTS } from '../../state/fleet-judge.ts'
 import { flag, IMAGE_ID, listOf, named, type Rows, typedName } from './row.ts'
+import { causeView } from '../cause-view.ts'
 
 const number = z
   .int()
@@ -53,6 +54,7 @@ const siteView = z.object({
   changes: number.describe('keys that were changed at the site'),
   conflicts: number.describe('those of them that the files have changed too'),
   why: z.string(),
+  cause: causeView.optional(),
 })
 export type FleetSiteView = z.infer<typeof siteView>
 

@@ -5,6 +5,7 @@ import { SITE_VMS_MAX, SPEC_BYTES_MAX, UNPROTECTED_WHY_MAX } from '../../../prot
 import { point } from '../../../protocols/points.ts'
 import { shaped } from './points.ts'
 import { VM_ID } from './row.ts'
+import { causeView } from '../cause-view.ts'
 
 const vm = z.string().regex(VM_ID)
 const session = z.string().max(64)
@@ -53,17 +54,23 @@ export const PAIR_QUESTIONS = {
   /**
    * Asks the standby to fetch what a start of the VM needs. `userData` and `network` are hashes
    * (node/features/failover/pairing/readiness.ts). In the answer, `lacks` names what the standby's machine does not
-   * have, and `fault` says why it cannot get an image, the user data or a secret.
+   * have, and `fault` says why it cannot get an image, the user data or a secret. `cause` belongs to the first of
+   * the two that is set.
    */
   'pair.prepare': {
     params: z.strictObject({ vm, network: z.hex().max(64), userData: z.hex().max(64).optional() }),
-    answer: z.object({ lacks: why.optional(), fault: why.optional(), isFetching: z.boolean().optional() }),
+    answer: z.object({
+      lacks: why.optional(),
+      cause: causeView.optional(),
+      fault: why.optional(),
+      isFetching: z.boolean().optional(),
+    }),
     askers: 'site',
   },
   /** Asks a host that is to get a lost VM what it lacks to start a guest of this spec. */
   'failover.start-check': {
     params: z.strictObject({ vm, spec: z.string().max(SPEC_BYTES_MAX), isDrill: z.boolean() }),
-    answer: z.object({ lacks: why.optional() }),
+    answer: z.object({ lacks: why.optional(), cause: causeView.optional() }),
     askers: 'site',
   },
   /** Tells the standby that its copy has caught up in this session. */

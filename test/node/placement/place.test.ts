@@ -114,7 +114,7 @@ const refusals: [what: string, host: Host, asked: Partial<PlaceRequest>, why: st
 
 for (const [what, refused, asked, why] of refusals) {
   test(`a host that ${what} is refused with the reason`, (t) => {
-    t.deepEqual(spelled(place({ ...request, ...asked }, [refused])), {
+    t.like(spelled(place({ ...request, ...asked }, [refused])), {
       ok: false,
       reasons: [{ host: 'host-a', why }],
     })
@@ -166,7 +166,7 @@ for (const [rule, hosts, chosen] of choices) {
 }
 
 test('without hosts the refusal has no reasons', (t) => {
-  t.deepEqual(place(request, []), { ok: false, reasons: [] })
+  t.deepEqual(place(request, []), { ok: false, reasons: [], causes: [] })
 })
 
 const amounts = fc.record({ cpus: fc.nat(64), memoryMiB: fc.nat(8192), diskBytes: fc.nat(32) })

@@ -1,6 +1,7 @@
 import test from 'ava'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { type Actual, type Operation, plan, type Wanted } from '../../../node/reconcile/plan.ts'
+import { because } from '../../../protocols/causes.ts'
 
 const one: Epoch = [0, 1, 0, 1]
 const two: Epoch = [0, 1, 0, 2]
@@ -95,8 +96,8 @@ const rules: [rule: string, wanted: Partial<Wanted>, actual: Actual, kind: Opera
   ['powers off what is wanted stopped', { wanted: 'stopped' }, runs, 'power-off'],
   ['kills what is to stop at once', { wanted: 'stopped', kill: true }, runs, 'kill'],
   ['leaves what is stopped alone', { wanted: 'stopped' }, stopped, 'none'],
-  ['waits when it has a reason to', { wait: 'db does not run yet' }, stopped, 'none'],
-  ['does not let a wait stop a guest', { wait: 'autostart is off' }, runs, 'none'],
+  ['waits when it has a reason to', { wait: because('other', 'db does not run yet') }, stopped, 'none'],
+  ['does not let a wait stop a guest', { wait: because('other', 'autostart is off') }, runs, 'none'],
   ['ends what is being deleted', { deleting: true }, runs, 'kill'],
   ['removes what is being deleted', { deleting: true }, stopped, 'remove'],
 ]
@@ -107,5 +108,5 @@ for (const [rule, wanted, actual, kind] of rules) {
 
 test('what it does not do has a reason', (t) => {
   t.regex(plan({ ...held, grant: undefined }, bare).why, /no grant/)
-  t.is(plan({ ...held, wait: 'db does not run yet' }, stopped).why, 'db does not run yet')
+  t.is(plan({ ...held, wait: because('other', 'db does not run yet') }, stopped).why, 'db does not run yet')
 })

@@ -60,7 +60,7 @@ test('a download has time while it makes progress, and is cancelled without', (t
   }
   t.is(steps.slowOf('vm'), undefined)
   run(31_000)
-  t.is(steps.slowOf('vm'), 'the next part of its download has taken more than 30 s')
+  t.is(steps.slowOf('vm')?.why, 'the next part of its download has taken more than 30 s')
   run(270_000)
   t.like(step.outcomes, [{ failure: { code: 'TIMEOUT' } }])
   t.deepEqual([cancels, step.outcomes.length, steps.slowOf('vm')], [1, 1, undefined])

@@ -106,7 +106,7 @@ export class HostDevices {
     const pci: (readonly PciFunction[])[] = []
     for (const name of spec.devices ?? []) {
       const refuse = (why: string): GodwitError =>
-        qemuFailure(spec.name, `it cannot have device ${name}: ${why}`)
+        qemuFailure(spec.name, `it cannot have device ${name}: ${why}`, { code: 'no-device' })
       const address = Object.hasOwn(named, name) ? named[name] : undefined
       if (address === undefined) throw refuse('the configuration of its host has no such name')
       const holder = others.find((other) => other?.devices.some(([, held]) => overlap(held, address)))

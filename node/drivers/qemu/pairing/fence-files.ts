@@ -6,6 +6,7 @@ import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { isAlive, isStopped } from '../../../base/processes.ts'
 import type { MachineFolder, Processes } from '../../common/machine-folder.ts'
+import { because } from '../../../../protocols/causes.ts'
 
 export type FenceState = {
   /** Whether the keeper supports fencing. A keeper that an earlier release has started does not. */
@@ -16,7 +17,10 @@ export type FenceState = {
 }
 
 /** The reason why a guest that an earlier release has started gets neither a fence nor a synchronous copy. */
-export const EARLIER = 'an earlier version of godwit has started it; restart or move it'
+export const EARLIER = because(
+  'needs-restart',
+  'an earlier version of godwit has started it; restart or move it',
+)
 
 export const UNFENCED: FenceState = { canFence: true, isFenced: false, isFrozen: false }
 

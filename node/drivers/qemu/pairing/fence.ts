@@ -18,6 +18,7 @@ import { type MachineFolder, readProcesses } from '../../common/machine-folder.t
 import { programsOf } from '../../common/tools.ts'
 import { turnsByKey, waitFor, withDone } from '../../common/waits.ts'
 import { EARLIER, readFence, writeFence } from './fence-files.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
 
 /**
  * The time to wait for the keeper's watcher to react. It starts within milliseconds and polls ten times a second, but
@@ -25,25 +26,25 @@ import { EARLIER, readFence, writeFence } from './fence-files.ts'
  */
 const WATCHER_MS = 5_000
 
-const NO_PERL = 'its host has no Perl; install the package perl-base'
+const NO_PERL = because('host-lacks', 'its host has no Perl; install the package perl-base')
 
 export type Fences = Pick<Links, 'fence'> & {
   /** Returns whether a lease is being enforced on the VM's guest (`Link.isFenced`). */
   readonly isFenced: (vm: VmId) => boolean
-  readonly whyUnable: (vm: VmId) => string | undefined
+  readonly whyUnable: (vm: VmId) => Reason | undefined
 }
 
 export function openFences(guests: QemuHypervisor): Fences {
   const inTurn = turnsByKey<VmId>()
   let hasPerl = false
-  const whyNot = (canFence: boolean): string | undefined => {
+  const whyNot = (canFence: boolean): Reason | undefined => {
     if (!canFence) return EARLIER
     hasPerl ||= programsOf('perl').length > 0
     return hasPerl ? undefined : NO_PERL
   }
 
   async function fence(vm: VmId, untilMs: number | undefined): Promise<void> {
-    await moveFence(vm, guests.folderOf(vm), untilMs, whyNot)
+    await moveFence(vm, guests.folderOf(vm), untilMs, (canFence) => whyNot(canFence)?.why)
     const guest = guests.watched(vm)
     if (guest !== undefined) return guest.process.readFence()
     // The guest may still be in the middle of its adoption. A lease renewal must not wait for that, so the state is

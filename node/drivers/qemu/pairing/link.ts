@@ -323,7 +323,7 @@ export class GuestLink {
   #refuseUnlessAlone(wanted: string): void {
     const { state, whyUnable } = this.#link
     if (state !== 'alone') throw wrongState(this.#guest.name, state, wanted)
-    if (whyUnable !== undefined) throw this.#failure(whyUnable)
+    if (whyUnable !== undefined) throw this.#failure(whyUnable.why)
   }
 
   #enter(state: Link['state'], why?: string): void {

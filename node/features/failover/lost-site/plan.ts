@@ -153,8 +153,10 @@ function* planOf(
       return chosen.ok ? chosen.value : undefined
     }
     const placed = placeOn(yield* withoutUnableHosts(context, record, allowed, best, order.drill))
-    if (!placed.ok)
-      return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure) }, point, spec }
+    if (!placed.ok) {
+      const causes = placed.failure.code === 'NO_HOST' ? placed.failure.causes : []
+      return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure), causes }, point, spec }
+    }
     const host = placed.value
     mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
     site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
@@ -223,13 +225,13 @@ function hostFor(
   given: Circumstances,
 ): Outcome<PeerId> {
   const loads = new Map(hostsOf({ mesh, site }, vm.id).map((host) => [host.id, host]))
-  const loaded = hosts.map(({ available, published, why, ...host }): Host => {
-    const taken = available ? whyPortTaken(vm, host.id, Object.values(site.vms)) : why
+  const loaded = hosts.map(({ available, cause, published, why, ...host }): Host => {
+    const taken = available ? whyPortTaken(vm, host.id, Object.values(site.vms)) : { cause, why }
     return {
       ...(loads.get(host.id) ?? host),
       ...(published && { published }),
       available: taken === undefined,
-      why: taken ?? '',
+      ...(taken ?? { why: '' }),
     }
   })
   const request = { ...requestOf(vm), following: tiedAt(mesh, homeOf(mesh, vm.id).site) }
@@ -238,7 +240,12 @@ function hostFor(
   if (asleep !== undefined) return ok(asleep)
   return placed.ok
     ? ok(placed.host)
-    : failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8) })
+    : failed({
+        code: 'NO_HOST',
+        vm: vm.name,
+        reasons: placed.reasons.slice(0, 8),
+        causes: placed.causes.slice(0, 8),
+      })
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../../../protocols/limits.ts'
 import { firstDefined } from '../../../base/collections.ts'
+import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
 
 export type Conditions = {
   readonly isAutomatic: boolean
@@ -15,32 +16,32 @@ export type Conditions = {
    * The reason why the VM's host is unavailable, as a phrase that follows the host's name. `whyStandbyAway` is the same
    * for the standby.
    */
-  readonly whyHostAway: string | undefined
-  readonly whyStandbyAway: string | undefined
+  readonly whyHostAway: Reason | undefined
+  readonly whyStandbyAway: Reason | undefined
   readonly hasRoom: boolean
-  readonly whyRuledOut?: string | undefined
-  readonly whyUnprepared?: string | undefined
-  readonly whyNoMajority: string | undefined
+  readonly whyRuledOut?: Reason | undefined
+  readonly whyUnprepared?: Reason | undefined
+  readonly whyNoMajority: Reason | undefined
   /** The time since the standby last confirmed a renewal of the VM's lease. */
   readonly silentMs: number
 }
 
-export const SOON = `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`
+export const SOON = because('temporary', `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`)
 
 /** The reasons against arming a VM. The first reason that applies is reported. */
-const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
-  (c) => !c.isAutomatic && 'its failover is not automatic',
-  (c) => c.isStopping && 'the peer of its host is stopping',
-  (c) => c.isStandbyStopping && `the peer of ${c.standby} is stopping`,
-  (c) => c.isMoving && 'it is being moved',
-  (c) => c.whyHostAway && `its host ${c.whyHostAway}`,
-  (c) => c.whyStandbyAway && `${c.standby} ${c.whyStandbyAway}`,
-  (c) => c.whyRuledOut && `${c.standby} ${c.whyRuledOut}`,
-  (c) => !c.hasRoom && `${c.standby} has no room to run it`,
+const OBSTACLES: readonly ((c: Conditions) => Reason | false | undefined)[] = [
+  (c) => !c.isAutomatic && because('other', 'its failover is not automatic'),
+  (c) => c.isStopping && because('temporary', 'the peer of its host is stopping'),
+  (c) => c.isStandbyStopping && because('temporary', `the peer of ${c.standby} is stopping`),
+  (c) => c.isMoving && because('temporary', 'it is being moved'),
+  (c) => c.whyHostAway && because(c.whyHostAway.cause, `its host ${c.whyHostAway.why}`),
+  (c) => c.whyStandbyAway && atHost(c.standby, c.whyStandbyAway),
+  (c) => c.whyRuledOut && atHost(c.standby, c.whyRuledOut),
+  (c) => !c.hasRoom && because('no-room', `${c.standby} has no room to run it`),
   (c) => c.whyNoMajority,
-  (c) => c.whyUnprepared && `${c.standby} ${c.whyUnprepared}`,
-  (c) => c.silentMs >= LEASE_DISARM_MS && `${c.standby} does not renew its lease`,
+  (c) => c.whyUnprepared && atHost(c.standby, c.whyUnprepared),
+  (c) => c.silentMs >= LEASE_DISARM_MS && because('temporary', `${c.standby} does not renew its lease`),
 ]
 
-export const whyNotArmed = (conditions: Conditions): string | undefined =>
+export const whyNotArmed = (conditions: Conditions): Reason | undefined =>
   firstDefined(OBSTACLES, (obstacle) => obstacle(conditions) || undefined)

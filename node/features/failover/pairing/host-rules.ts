@@ -16,6 +16,7 @@ import type { Pair } from '../../../../protocols/pairs.ts'
 import type { PairNote } from '../../../../storage/pair-records.ts'
 import type { Link } from '../../../drivers/pairing.ts'
 import { type Recovering, silentIn } from '../../../state/recovery.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
 
 export type Sight = {
   readonly vm: VmId
@@ -44,8 +45,8 @@ export type Sight = {
    * The reason, if any, why the guest should currently run without its copy. `whyNotArmed` is the reason why it should
    * not be armed.
    */
-  readonly whyAlone: string | undefined
-  readonly whyNotArmed: string | undefined
+  readonly whyAlone: Reason | undefined
+  readonly whyNotArmed: Reason | undefined
   /** Whether the standby knows that the copy has caught up. */
   readonly isSettled: boolean
   /**
@@ -120,8 +121,10 @@ export function isInDoubt(
   return isRestored && silentIn(site).some((host) => host !== self)
 }
 
-export const IN_DOUBT =
-  "its host and its site's log were both restored, and a host that has not reported since may have taken it over"
+export const IN_DOUBT = because(
+  'maybe-elsewhere',
+  "its host and its site's log were both restored, and a host that has not reported since may have taken it over",
+)
 
 /** Returns the pair record to write next, or undefined if the current record is up to date. */
 function nextNote(sight: Sight): PairNote | undefined {

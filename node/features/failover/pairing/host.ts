@@ -17,6 +17,7 @@ import { Leases } from './leases.ts'
 import { Notes } from './notes.ts'
 import { PairedVm, placedBy } from './paired-vm.ts'
 import type { HostPorts } from './ports.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
 
 /**
  * The retry delay after a step that has changed nothing. It is far shorter than a lease, because a guest may be waiting
@@ -81,16 +82,19 @@ export class PairHost {
    * Returns why the VM's guest may not start yet, or undefined if it may. A newly started guest would write without its
    * copy.
    */
-  whyNoStart(grant: Grant): string | undefined {
+  whyNoStart(grant: Grant): Reason | undefined {
     const { incarnation, self, site } = this.#ports
     const note = this.#notes.of(grant.vm)
     const record = placedBy(site.state, grant, self)
     if (this.#isInDoubt(grant.vm)) return IN_DOUBT
     if (isFree(note) && !isForgotten({ note, incarnation, agreed: record && pairOf(record) }))
       return undefined
-    if (note?.lease === undefined) return 'its copy is being recorded as out of sync'
+    if (note?.lease === undefined) return because('temporary', 'its copy is being recorded as out of sync')
     const standby = this.#ports.nameOf(note.lease.standby)
-    return `it is armed, so ${standby} may have taken it over: it waits for a majority of its site`
+    return because(
+      'maybe-elsewhere',
+      `it is armed, so ${standby} may have taken it over: it waits for a majority of its site`,
+    )
   }
 
   /** The standby that may take the VM when its lease ends. */

@@ -3,16 +3,9 @@
  * the state that operators see.
  */
 import { compareEpochs } from '../../../../protocols/epoch.ts'
-import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
-import {
-  ARM_AFTER_MS,
-  COPY_FAULT_MS,
-  LEASE_DISARM_MS,
-  LEASE_MS,
-  UNPROTECTED_WHY_MAX,
-} from '../../../../protocols/limits.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
+import { ARM_AFTER_MS, COPY_FAULT_MS, LEASE_DISARM_MS, LEASE_MS } from '../../../../protocols/limits.ts'
 import type { Pair } from '../../../../protocols/pairs.ts'
-import { shortened } from '../../../base/text.ts'
 import type { PairNote } from '../../../../storage/pair-records.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import { pairOf } from '../../../state/pair-status.ts'
@@ -25,6 +18,8 @@ import { IN_DOUBT, isInDoubt, type Sight } from './host-rules.ts'
 import type { Leases } from './leases.ts'
 import type { HostPorts, Wish } from './ports.ts'
 import { StandbyChoice } from './standby-choice.ts'
+import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
+import { forGossip, reasonOf } from '../../../base/reasons.ts'
 
 /** The time for which a guest is kept unpaired for a caller that got BUSY. The caller retries within this time. */
 const ASK_AGAIN_MS = 5_000
@@ -119,45 +114,45 @@ export class PairedVm {
     // A stuck disarming is reported once the rest of the lease has passed, because the guest is frozen then.
     const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
     const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
-    return (
-      mark && {
-        ...mark,
-        ...(this.#isAutomatic && { isAutomatic: true }),
-        ...(lasts && { since: this.#fault.since }),
-      }
-    )
+    if (mark === undefined) return undefined
+    const { cause, ...shown } = mark
+    return {
+      ...shown,
+      // A copy without a fault needs no advice, so its reports carry no cause.
+      ...(kind !== '' && { cause }),
+      ...(this.#isAutomatic && { isAutomatic: true }),
+      ...(lasts && { since: this.#fault.since }),
+    }
   }
 
   #state(): CopyMark | undefined {
     const { sight } = this
-    if (sight?.isInDoubt === true) return { state: 'disarming', at: '', why: IN_DOUBT }
+    if (sight?.isInDoubt === true) return { state: 'disarming', at: '', ...IN_DOUBT }
     if (sight === undefined || (sight.whyAlone === NOT_WANTED && sight.note?.lease === undefined))
       return undefined
     const { agreed, link, note, standby = note?.lease?.standby } = sight
     const at = standby === undefined ? '' : this.#ports.nameOf(standby)
-    const mark = (state: CopyMark['state'], why: string): CopyMark => ({
-      state,
-      at,
-      why: shortened(why, UNPROTECTED_WHY_MAX),
-    })
-    if (note?.state === 'armed' && isSame(note, agreed)) return mark('armed', '')
+    const mark = (state: CopyMark['state'], reason: Reason): CopyMark => ({ state, at, ...forGossip(reason) })
+    if (note?.state === 'armed' && isSame(note, agreed)) return { state: 'armed', at, why: '' }
     if (note?.lease !== undefined && note.state !== 'armed')
-      return mark('disarming', `it needs ${at} or a majority of its site`)
+      return mark('disarming', because('maybe-elsewhere', `it needs ${at} or a majority of its site`))
     if (note !== undefined && note.state !== 'behind') return mark('in-sync', sight.whyNotArmed ?? SOON)
-    if (link === undefined) return mark('off', 'its guest does not run')
+    if (link === undefined) return { state: 'off', at, why: 'its guest does not run' }
     if (standby === undefined) return mark('out-of-sync', this.#choice.why)
     const away = this.#ports.whyAway(standby)
     const failure = this.catchUp.failure?.failure
-    const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && whyFailing(at, failure))
+    const fault = sight.whyAlone ?? (away && atHost(at, away)) ?? (failure && whyFailing(at, failure))
     if (fault !== undefined && link.state !== 'catching-up') return mark('out-of-sync', fault)
-    return mark('catching-up', this.#whyBroken ?? 'its copy is catching up')
+    if (this.#whyBroken !== undefined) return mark('catching-up', because('temporary', this.#whyBroken))
+    return mark('catching-up', because('catching-up', 'its copy is catching up'))
   }
 
-  #whyAlone({ vm }: Grant, note: PairNote | undefined, wish: Wish | undefined): string | undefined {
+  #whyAlone({ vm }: Grant, note: PairNote | undefined, wish: Wish | undefined): Reason | undefined {
     const { clock, links } = this.#ports
     const link = links.of(vm)
     if (wish === undefined) return NOT_WANTED
-    if (this.#alone.count > 0 || clock.nowMs() < this.#alone.untilMs) return this.#alone.why
+    if (this.#alone.count > 0 || clock.nowMs() < this.#alone.untilMs)
+      return because('temporary', this.#alone.why)
     const isUnsettled = link?.state === 'paired' && note?.state === 'behind'
     const isEnding = this.isUnpairing && link?.state === 'paired'
     const why = link?.whyUnable ?? this.#ports.whyAlone(vm)
@@ -169,7 +164,7 @@ export class PairedVm {
     wish: Wish | undefined,
     known: Pick<Conditions, 'hasRoom' | 'isStandbyStopping' | 'isStopping' | 'silentMs'>,
     note: PairNote | undefined,
-  ): string | undefined {
+  ): Reason | undefined {
     const { clock, self } = this.#ports
     const { host } = this.#choice
     const why = whyNotArmed({
@@ -199,13 +194,13 @@ const FAULTS = {
   'out-of-sync': 'behind',
 } as const satisfies Record<CopyMark['state'], string>
 
-const REOPENED = 'its copy is opened again'
-const NOT_WANTED = 'it is to have no synchronous copy'
+const REOPENED = because('temporary', 'its copy is opened again')
+const NOT_WANTED = because('other', 'it is to have no synchronous copy')
 
-const whyFailing = (standby: string, failure: Failure): string =>
+const whyFailing = (standby: string, failure: Failure): Reason =>
   failure.code === 'STALE'
-    ? `${standby} does not keep up with the log of its site; its disk may be full`
-    : describeFailure(failure)
+    ? atHost(standby, because('disk-full', 'does not keep up with the log of its site; its disk may be full'))
+    : reasonOf(failure)
 
 /** The VM's record, if it names this host under the epoch of the grant. */
 export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {

@@ -16,6 +16,7 @@ import type { SiteState } from '../../../state/site.ts'
 import type { NoteStore } from './notes.ts'
 import type { Readiness } from './readiness.ts'
 import type { DiskPresence } from '../../../drivers/disks.ts'
+import type { Reason } from '../../../../protocols/causes.ts'
 
 type Shared = {
   readonly self: PeerId
@@ -55,25 +56,25 @@ export type HostPorts = Shared & {
   /** Returns the synchronous copy that a VM should have, or undefined if it should have no copy. */
   wishOf(grant: Grant): Wish | undefined
   /** Returns why an existing guest should not be paired: it is held for a move, or is about to end. */
-  whyAlone(vm: VmId): string | undefined
+  whyAlone(vm: VmId): Reason | undefined
   /** Returns why a host of the site is unavailable, as a phrase that follows its name: "is lost", "is draining". */
-  whyAway(host: PeerId): string | undefined
+  whyAway(host: PeerId): Reason | undefined
   /** Returns whether a host has left the mesh. The site's log may still list that host. */
   isRemoved?(host: PeerId): boolean
   /** Returns the best host for a copy that is not in `except`, or the reason why there is no such host. */
-  choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
+  choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | Reason
   /**
    * Returns the placement rule that a takeover by `host` would break, or what `host` lacks to start the VM. The phrase
    * follows the host's name.
    */
-  whyRuledOut?(vm: VmId, host: PeerId): string | undefined
+  whyRuledOut?(vm: VmId, host: PeerId): Reason | undefined
   /**
    * Returns the object that asks standbys whether they can start the VM. The method is absent where every standby can
    * start every VM.
    */
   readinessOf?(vm: VmId): Readiness
   /** Why the site's group would have no majority after one more failure. */
-  whyNoMajority(): string | undefined
+  whyNoMajority(): Reason | undefined
   /** Makes the point from which the standby makes its copy. */
   seed(vm: VmId, done: Done<Point>): void
   /** Releases a seed point, from which no more copies will be made. */

@@ -11,6 +11,8 @@ import type { HostPorts, Wish } from './ports.ts'
 import { isResting } from '../../../state/sleep.ts'
 import { cannotStart } from '../../../vm/copy-advice.ts'
 import type { Readiness } from './readiness.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
+import { causeIn } from '../../older-peers/sentences.ts'
 
 /** The shortest time between two searches for a standby. Each search reads all VMs of the site. */
 const SEARCH_MS = 5_000
@@ -18,13 +20,13 @@ const SEARCH_MS = 5_000
 export class StandbyChoice {
   host: PeerId | undefined
   /** The reason why no standby was found. */
-  why = ''
+  why: Reason = because('temporary', '')
   readonly #ports: HostPorts
   #awaySinceMs: number | undefined
   #searchMs = 0
   #readiness: Readiness | undefined
   #room = { key: '', hasRoom: false }
-  #rule: { key: string; why?: string | undefined } = { key: '' }
+  #rule: { key: string; why?: Reason | undefined } = { key: '' }
 
   constructor(ports: HostPorts, host: PeerId | undefined) {
     this.#ports = ports
@@ -67,11 +69,11 @@ export class StandbyChoice {
    * Returns the placement rule that a takeover by the standby would break, or what the standby lacks. The cached result
    * also expires with time, because a host's published abilities change without a log entry.
    */
-  whyRuledOut({ id }: SiteVm): string | undefined {
+  whyRuledOut({ id }: SiteVm): Reason | undefined {
     const { clock, site } = this.#ports
     const key = `${site.appliedIndex} ${this.host} ${Math.floor(clock.nowMs() / SEARCH_MS)}`
     if (this.#rule.key !== key)
-      this.#rule = { key, why: this.host && this.#ports.whyRuledOut?.(id, this.host) }
+      this.#rule = { key, why: this.host ? this.#ports.whyRuledOut?.(id, this.host) : undefined }
     return this.#rule.why
   }
 
@@ -81,11 +83,14 @@ export class StandbyChoice {
   }
 
   /** Returns the reason that the standby has given for being unable to start the VM at present. */
-  whyUnprepared(): string | undefined {
-    const { fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
-    if (lacks !== undefined) return cannotStart(lacks)
-    if (fault !== undefined) return `cannot start it yet: ${fault}`
-    return isFetching === true ? 'is fetching what its next start needs' : undefined
+  whyUnprepared(): Reason | undefined {
+    const { cause: sent, fault, isFetching, lacks } = this.#readiness?.of(this.host ?? '') ?? {}
+    const why = lacks ?? fault
+    if (why === undefined)
+      return isFetching === true ? because('temporary', 'is fetching what its next start needs') : undefined
+    const cause = causeIn({ cause: sent, why })
+    if (lacks !== undefined) return cannotStart({ cause, why })
+    return because(cause.code === 'other' ? 'temporary' : cause, `cannot start it yet: ${why}`)
   }
 
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
@@ -104,7 +109,7 @@ export class StandbyChoice {
     const lacking = isLost || isUseless || isUnnamed ? [] : Object.keys(site.state.hosts).filter(isLacking)
     const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host, ...lacking])
     if ('why' in found) {
-      this.why = found.why
+      this.why = found
       if (isLost) this.host = undefined
       return
     }

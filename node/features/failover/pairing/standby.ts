@@ -40,7 +40,6 @@ import {
 import { brokenAtHost } from '../../../state/ties.ts'
 import { transition } from '../../../state/site-commands/transitions.ts'
 import { findTakenSpec } from './taken-spec.ts'
-import { COPY_LOST } from '../../../vm/disk-state.ts'
 
 /** The interval at which the standby checks its copies and their leases. It adds to the duration of a failover. */
 const LOOK_MS = 250
@@ -226,8 +225,10 @@ export class Standby {
     const { name, vm } = grant
     const copy = copies.of(vm)
     if (copy === undefined || this.#notes.of(vm)?.bar?.takes !== copy.id || !this.hasTaken(grant)) {
-      const why = `the synchronous copy from which ${name} ${COPY_LOST}`
-      return done(failed({ code: 'USAGE', why, next: `godwit vm restore ${name}` }))
+      const why = `the synchronous copy from which ${name} was to go on is not on this host`
+      return done(
+        failed({ code: 'USAGE', why, next: `godwit vm restore ${name}`, cause: { code: 'copy-lost' } }),
+      )
     }
     this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))
   }

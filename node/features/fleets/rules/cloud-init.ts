@@ -4,14 +4,17 @@
  * the result does not depend on the YAML library's version.
  */
 import { parseDocument, visit } from 'yaml'
-import { NEEDS_QUOTES, valueAt } from '../../../base/config/yaml.ts'
+import { type MistakeKind, NEEDS_QUOTES, valueAt } from '../../../base/config/yaml.ts'
 import { CLOUD_CONFIG } from '../../../vm/cloud-config.ts'
 import { quoted } from '../../../vm/secret-filling.ts'
 import { userDataFor } from '../../../vm/user-data-format.ts'
 import { hasPlaceholder, NOT_IN_SHELL, PLACEHOLDER } from './placeholders.ts'
 import { isEnvFile, filledLines } from '../../../vm/env-file.ts'
 
-type Filler = { readonly fill: (text: string) => string; readonly refuse: (why: string) => string }
+type Filler = {
+  readonly fill: (text: string) => string
+  readonly refuse: (why: string, kind?: MistakeKind) => string
+}
 
 /**
  * The pattern that a value must match after each YAML tag. A template uses such a tag to get a number or boolean
@@ -57,7 +60,7 @@ export function filledYaml(text: string, { fill, refuse }: Filler): string {
         if (!range || source.search(PLACEHOLDER) < 0) return
         const filled = fill(source)
         if (Object.hasOwn(TAGGED, tag) && !TAGGED[tag]?.test(filled))
-          refuse(`${source} is ${filled}, which is no ${tag.replace(/.*:/, '!!')}`)
+          refuse(`${source} is ${filled}, which is no ${tag.replace(/.*:/, '!!')}`, 'mistyped-cell')
         parts.push(text.slice(copied, range[0]), quoted(filled), type?.startsWith('BLOCK') ? '\n' : '')
         copied = range[1]
       },

@@ -2,8 +2,6 @@
 import type { Failure } from '../../../../protocols/errors.ts'
 import type { Revision } from './revision.ts'
 
-const COPYING = 'copying the images of revision'
-
 export const keepsNoCopy = (
   { fleet, number }: Revision,
   { peer, why }: { peer: string; why: string },
@@ -11,10 +9,8 @@ export const keepsNoCopy = (
 
 export const copyTimeout = ({ fleet, number }: Revision, afterMs: number): Failure => ({
   code: 'TIMEOUT',
-  what: `${COPYING} ${number} of ${fleet}`,
+  what: `copying the images of revision ${number} of ${fleet}`,
   afterMs,
+  cause: { code: 'copy-timeout' },
   next: 'it is not published; the same command goes on from what was copied',
 })
-
-export const isCopyTimeout = (failure: Failure): boolean =>
-  failure.code === 'TIMEOUT' && failure.what.startsWith(COPYING)

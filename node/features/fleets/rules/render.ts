@@ -8,7 +8,14 @@ import { z } from 'zod'
 import { failed, ok, type Outcome } from '../../../../protocols/outcome.ts'
 import { parseHours } from '../../../../protocols/rate/schedule.ts'
 import { isTimeZone } from '../../../base/config/wall-time.ts'
-import { checkValue, nearest, type Path, schemaAt, valueAt } from '../../../base/config/yaml.ts'
+import {
+  checkValue,
+  type MistakeKind,
+  nearest,
+  type Path,
+  schemaAt,
+  valueAt,
+} from '../../../base/config/yaml.ts'
 import { inProject } from '../../../state/projects.ts'
 import { isMap } from '../../../vm/changed-spec.ts'
 import { whyUnreachable } from '../../../vm/health.ts'
@@ -28,7 +35,7 @@ import { isContainer, isOfProgram, IMAGE_SLOT, CHANGES_SLOT } from '../../../vm/
 import { lacksChangesDisk } from '../../../vm/container-spec.ts'
 
 type Values = SiteRow['values']
-type Refuse = (path: Path, why: string) => void
+type Refuse = (path: Path, why: string, kind?: MistakeKind) => void
 
 /** A template filled with the values of one site. Its spec still has image names and the placeholders of secrets. */
 export type Rendered = FleetKeys & { readonly spec: NewSpec; readonly timeZone: string | undefined }
@@ -129,13 +136,14 @@ export const withCells = <S extends z.ZodType>(cells: Values, keys: S, types: z.
     if (!isMap(template)) return template
     const { sites: _, ...rest } = template
     const values = withDefaults(rest['defaults'], cells)
-    return filled(rest, [], { cells, values, types, secrets: rest['secrets'], refuse: refuser(context) })
+    const refuse: Refuse = (path, why, kind = 'of-text') => refuser(context)(path, why, kind)
+    return filled(rest, [], { cells, values, types, secrets: rest['secrets'], refuse })
   }, keys)
 
 export const refuser =
   (context: z.RefinementCtx): Refuse =>
-  (path, message) =>
-    context.addIssue({ code: 'custom', path: [...path], message })
+  (path, message, kind) =>
+    context.addIssue({ code: 'custom', path: [...path], message, params: { kind } })
 
 export function timeZoneOf(defaults: unknown, cells: Values, refuse: Refuse): string | undefined {
   const timeZone = withDefaults(defaults, cells)['timezone'] || undefined
@@ -149,7 +157,7 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
   const disks = vm.disks.map(({ replace: _replace, ...disk }) => disk)
   const spec = checkValue(writtenSpec, { ...vm, name: fleet, ...inProject(project), disks })
   if ('why' in spec) {
-    refuse(['vm', ...spec.path], spec.why)
+    refuse(['vm', ...spec.path], spec.why, spec.kind)
     return z.NEVER
   }
   if (isOfProgram(spec.value))
@@ -216,7 +224,7 @@ function filled(value: unknown, path: Path, scope: Scope): unknown {
   }
   if (typeof value !== 'string') return value
   const key = path.join('.')
-  const refuse = (why: string): string => (scope.refuse(path, why), value)
+  const refuse = (why: string, kind?: MistakeKind): string => (scope.refuse(path, why, kind), value)
   const isUserData = key === 'vm.cloudInit.userData'
   const fill = (text: string): string => filledText(text, scope, isUserData, refuse)
   if (isUserData) return filledUserData(value, { fill, refuse })
@@ -235,7 +243,7 @@ function filledText(
   text: string,
   { cells, secrets, values }: Scope,
   hasSecrets: boolean,
-  refuse: (why: string) => string,
+  refuse: (why: string, kind?: MistakeKind) => string,
 ): string {
   /** The pieces of the result: plain text at even indexes, and the placeholders of secrets at odd indexes. */
   const parts = ['']
@@ -250,7 +258,8 @@ function filledText(
       return refuse(`${whole} is not among the secrets`)
     else if (kind === 'secret') parts.push(before, whole, '')
     else if (Object.hasOwn(values, column)) parts.push(before + values[column])
-    else if (Object.hasOwn(cells, column)) return refuse(`${whole} is empty, and has no default`)
+    else if (Object.hasOwn(cells, column))
+      return refuse(`${whole} is empty, and has no default`, 'empty-cell')
     else {
       const near = nearest(column, Object.keys({ ...cells, ...values }))
       return refuse(

@@ -36,10 +36,10 @@ import {
 } from './members.ts'
 import { recordNamed } from '../../../state/volumes.ts'
 import { afterReplacement } from './replaced-disks.ts'
-import { UNPROVEN } from '../../../state/fleet-troubles.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isUnder } from '../../../vm/spec-paths.ts'
 import { type Placed, placedIn } from '../../../state/fleet-vms.ts'
+import type { BareCode } from '../../../../protocols/causes.ts'
 
 /**
  * The results of a VM's checks under its current revision. Time in which its host did not answer counts as neither
@@ -90,7 +90,8 @@ export type Step =
   | { readonly kind: 'create'; readonly member: Member }
   | { readonly kind: 'check'; readonly placed: Placed }
 
-type Progress = { readonly state: SiteFleetState; readonly why?: string; readonly step?: Step | undefined }
+type Note = { readonly why?: string; readonly code?: BareCode }
+type Progress = Note & { readonly state: SiteFleetState; readonly step?: Step | undefined }
 type Scene = {
   readonly site: SiteState
   readonly fleet: SiteFleet
@@ -145,12 +146,17 @@ export function stepsOf(
  * Returns a note for the report about a VM that has not passed its checks. The states `held` and `waiting` must not
  * hide a VM that may be broken.
  */
-function whyUnproven({ state }: Progress, counted: readonly Placed[]): { why: string } | undefined {
+function whyUnproven({ state }: Progress, counted: readonly Placed[]): Note | undefined {
   if (state !== 'held' && state !== 'waiting') return undefined
   const found = counted.find(
     (each) => isToRun(each) && (each.member.phase === 'stuck' || (state === 'held' && isDown(each))),
   )
-  return found && { why: `${found.vm.name} ${UNPROVEN} ${found.member.has.revision}` }
+  return (
+    found && {
+      code: 'unproven',
+      why: `${found.vm.name} has not passed its checks with revision ${found.member.has.revision}`,
+    }
+  )
 }
 
 const isOnTrial = (placed: Placed): boolean =>
@@ -253,7 +259,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   if (counted.some(({ member }) => member.phase === 'stuck')) return { state: 'stuck', why }
   if (counted.some(isOnTrial)) return { state: 'baking' }
   const outside = findOutsider(scene, target)
-  const note = outside && { why: whyOutside(scene, target, outside) }
+  const note = outside && whyOutside(scene, target, outside)
   if (counted.length === 0) return { state: 'left', ...note }
   const proven = counted.filter(({ member }) => member.phase === 'done').map(({ member }) => member)
   if (proven.length === 0) return { state: 'stopped', ...note }
@@ -272,9 +278,10 @@ function findOutsider({ fleet, site }: Scene, target: Target): SiteVm | undefine
 const canAdopt = (site: SiteState, target: Target, vm: SiteVm): boolean =>
   !vm.deleting && specOf(vm).project === target.spec.project && !fleetOfVm(site, vm.id)
 
-function whyOutside({ facts, fleet, site }: Scene, target: Target, vm: SiteVm): string {
-  const adopt = `, or use \`godwit fleet adopt ${fleet.name} --site ${facts.siteName}\``
-  return `the site has its own VM ${vm.name}: rename it${canAdopt(site, target, vm) ? adopt : ''}`
+function whyOutside({ facts, fleet, site }: Scene, target: Target, vm: SiteVm): Note {
+  const why = `the site has its own VM ${vm.name}: rename it`
+  const adopt = `godwit fleet adopt ${fleet.name} --site ${facts.siteName}`
+  return canAdopt(site, target, vm) ? { code: 'outside-fleet', why: `${why}, or use \`${adopt}\`` } : { why }
 }
 
 function updating(scene: Scene, target: Target, placed: Placed): Progress {
@@ -303,7 +310,7 @@ function creating(scene: Scene, target: Target): Progress | undefined {
       continue
     const name = nameOf(fleet.name, index)
     const own = Object.values(site.vms).find((vm) => vm.name === name)
-    if (own !== undefined) return { state: 'blocked', why: whyOutside(scene, target, own) }
+    if (own !== undefined) return { state: 'blocked', ...whyOutside(scene, target, own) }
     if (!facts.hasImages(undefined)) return { state: 'fetching', step: { kind: 'fetch', host: undefined } }
     const step: Step =
       member?.has.revision === target.revision && member.has.digest === target.digest

@@ -23,9 +23,10 @@ import {
   vmCommand,
   vmsThat,
 } from './row.ts'
-import { forAbandoned } from './refusals.ts'
-import { forMoving, forStopped, forStranded, remedy } from './remedies.ts'
+import { forAbandoned, forRefusedFailover } from './refusals.ts'
+import { forMoving, forStranded, remedy } from './remedies.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
+import { advise } from './advice.ts'
 
 /**
  * The age of its last report from which a reachable site counts as leaderless. A site without a leader publishes no
@@ -90,6 +91,9 @@ function copiesOf({ holder, name, silent }: LostGroup): string {
     : ` No peer has a copy of the log. If you have saved one, type godwit raft snapshot restore FILE on a stopped peer of ${name}.`
 }
 
+const forStopped = (vm: VmView, known: Known): Remedy =>
+  advise('stopped', vm.cause, vm, known) ?? { next: vmCommand('start', [vm]), does: 'start it now' }
+
 function forLostGroup({ holder, name, silent }: LostGroup, { peers }: Known): Remedy {
   const group = ['--group', `site/${name}`]
   if (holder !== undefined)
@@ -141,7 +145,7 @@ export const ABSENCES = {
             next: vmCommand('points', [vm]),
             does: 'see from what it can come back, once its site has a leader',
           }
-        : forStranded(vm, known),
+        : forStranded(vm, known, forRefusedFailover(vm, known)),
     ),
   }),
   'stopped-vm': row<VmView>({

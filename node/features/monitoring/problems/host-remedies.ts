@@ -2,25 +2,17 @@
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { isOut, type Known, placeOf, type Remedy } from './row.ts'
 import type { PeerName } from '../../../toolkit/lookup.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
 /** Returns the remedy for a host at the VM's site that is out of service, or `undefined` if all hosts are in service. */
 export function forHosts(vm: VmView, { peers }: Known): Remedy | undefined {
-  const why = vm.copy?.why ?? ''
   const near = peers.filter(({ site }) => site === vm.site)
-  const full = near.find(({ name }) => ` ${why}`.includes(` ${name} has a full disk`))
-  if (full !== undefined) return makeRoom(full)
   const unmounted = near.find((peer) => peer.unknownDisksFolder !== undefined && !isOut(peer))
   if (unmounted !== undefined) return forUnknownFolder(unmounted)
-  // A witness in another site can be drained too.
-  const drained = [...near, ...peers.filter(({ name }) => why.startsWith(`${name} is drained`))].find(
-    ({ draining }) => draining,
-  )
+  const drained = near.find(({ draining }) => draining)
   if (drained !== undefined) return undoDrain(drained)
-  const asleep = near.find(
-    ({ name, state }) => state === 'asleep' || ` ${why}`.includes(` ${name} is going to sleep`),
-  )
-  if (asleep !== undefined)
-    return { next: ['godwit', 'peer', 'wake', placeOf(asleep)], does: `use ${asleep.name} again` }
+  const asleep = near.find(({ state }) => state === 'asleep')
+  if (asleep !== undefined) return wake(asleep)
   const silent = near.find(isOut)
   return silent && { next: ['godwit', 'peer', 'show', placeOf(silent)], does: 'see the host that is missing' }
 }
@@ -42,6 +34,21 @@ export const undoDrain = (host: PeerName): Remedy => ({
   next: ['godwit', 'peer', 'drain', placeOf(host), '--undo'],
   does: `use ${host.name} again, once its maintenance is over`,
 })
+
+export const undoIfDrained = (host: PeerView): Remedy | undefined =>
+  host.draining ? undoDrain(host) : undefined
+
+export const wake = (host: PeerName): Remedy => ({
+  next: ['godwit', 'peer', 'wake', placeOf(host)],
+  does: `use ${host.name} again`,
+})
+
+/** Returns the remedy for a VM's host that lacks its folder of disks or the VM's pool. */
+export function forHostDisks(vm: VmView, { peers }: Known): Remedy | undefined {
+  const host = peers.find(({ id }) => id === vm.hostId)
+  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
+  return host?.poolFault?.stops.split(', ').includes(vm.name) === true ? forMissingPool(host) : undefined
+}
 
 export const makeRoom = (on: PeerName): Remedy => ({
   on,
@@ -84,20 +91,15 @@ export function forFailingHost(host: PeerView, { peers }: Known): Remedy {
   }
 }
 
-/**
- * Returns the `site grant` command if `why` says that a site was refused because it is limited, and otherwise
- * `undefined`.
- */
-export function forGrant(why: string | undefined, { peers, sites }: Known): Remedy | undefined {
-  const [, site, other] = /site (\S+) is limited, and this concerns site ([\w-]+)/.exec(why ?? '') ?? []
+/** Returns the `site grant` command for a site that was refused because it is limited. */
+export function forGrant(_: VmView, { peers, sites }: Known, { at, site }: Cause<'site-limited'>): Remedy {
   const on = peers.find(
     (peer) => !isOut(peer) && sites.some(({ limited, name }) => name === peer.site && !limited),
   )
-  if (site === undefined || other === undefined) return undefined
   return {
     ...(on && { on }),
-    next: ['godwit', 'site', 'grant', site, '--role', 'operator', '--site', other],
-    does: `let ${site} command ${other}, unless you name a trusted site in the rule`,
+    next: ['godwit', 'site', 'grant', site, '--role', 'operator', '--site', at],
+    does: `let ${site} command ${at}, unless you name a trusted site in the rule`,
   }
 }
 

@@ -1,5 +1,5 @@
 /** Defines the problems of hosts: unreachable hosts, disks, hardware, hypervisors and networks. */
-import { DEFAULT_POOL, POOL_COVERED } from '../../../../protocols/pools.ts'
+import { DEFAULT_POOL } from '../../../../protocols/pools.ts'
 import { listed } from '../../../base/text.ts'
 import { DISK_ALARMS } from '../../../observation/history/disk-trend.ts'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
@@ -29,6 +29,7 @@ import {
   timeOf,
 } from './row.ts'
 import { failoverOf } from './site-rows.ts'
+import { causeIn } from '../../older-peers/sentences.ts'
 
 const checksText = ({ failedChecks = [], name: host }: PeerView): string =>
   `On ${host}, ${failedChecks.map(({ name, state, why }) => `${name} is ${state}: ${why}`).join('; ')}`
@@ -45,7 +46,7 @@ const armedText = (vms: readonly VmView[]): string =>
     .map(([why, all]) =>
       all.length === 1
         ? ` ${namesOf(all)} is armed: ${why}.`
-        : ` ${namesOf(all)} are armed: ${why.replace('takes it', 'takes them')}.`,
+        : ` ${namesOf(all)} are armed. For each of them, ${why}.`,
     )
     .join('')
 
@@ -166,7 +167,7 @@ export const HOST_ROWS = {
     text: ([{ name, poolFault }]) => {
       const { link, path, pool, stops, why } = poolFault ?? {}
       const advice =
-        why === POOL_COVERED
+        causeIn(poolFault ?? {}).code === 'pool-covered'
           ? `If the pool holds nothing, restart the peer. Otherwise unmount that disk, stop the pool's VMs and the peer, move the contents of ${path} onto the disk with their hard links, and mount it again.`
           : `Mount it, and all goes on by itself. If it is lost, delete ${link} and restart the peer.`
       return `Pool ${pool} of ${name}, ${path}, ${why}. That stops ${stops || 'no VM'}. ${advice}`

@@ -4,40 +4,17 @@
  * Invariant: less protection is advised only if no host can give more, and never for a temporary cause.
  */
 import type { PeerView, VmView } from '../../../rpc/views.ts'
-import { forHosts, makeRoom, forGrant, undoDrain } from './host-remedies.ts'
-import { isUsable, lacksHolder, otherHosts, peerNamed, sealAgain } from './remedies.ts'
+import { forHosts, undoDrain } from './host-remedies.ts'
+import { isUsable, otherHosts } from './remedies.ts'
 import { hostOf, isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
-import { CANNOT_WRITE, LACKS_FOLDER } from '../../../vm/disks-folder.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
-/**
- * The patterns of temporary causes among the reasons that node/features/failover/pairing/ reports. Such a cause ends by
- * itself, or when the state of a host changes.
- */
-const PASSING = [
-  /is (armed after|stopping|being moved|fetching)/,
-  /is (unreachable|lost|unknown|asleep|going to sleep|drain|no peer)/,
-  /does not (answer|renew)|cannot start it yet|has a full disk/,
-  /cannot vote now/,
-  new RegExp(LACKS_FOLDER),
-  new RegExp(CANNOT_WRITE),
-]
-const passes = (why: string): boolean => PASSING.some((pattern) => pattern.test(why))
+/** Returns the advice for a temporary cause, which ends by itself or when a host is back in service. */
+export const waitForHosts = (vm: VmView, known: Known): Remedy => forHosts(vm, known) ?? watch(vm)
 
-export function forUnsynced(vm: VmView, known: Known): Remedy {
-  const why = vm.copy?.why ?? ''
-  if (neighbours(vm, known).length === 0) return withoutCopy(vm, known)
-  if (why.includes('restart or move it'))
-    return { next: vmCommand('restart', [vm]), does: 'give it a guest that can have a copy' }
-  const isLasting = /^no host can hold|has no other host/.test(why) && !passes(why)
-  return forHosts(vm, known) ?? forFullStandby(vm, known) ?? (isLasting ? withoutCopy(vm, known) : watch(vm))
-}
-
-export function forUnarmed(vm: VmView, known: Known): Remedy {
-  const { at = '', why = '' } = vm.copy ?? {}
-  if (why.includes('are sealed for')) return sealAgain(vm)
-  if (why.includes('no witness')) return addWitness(vm, known)
-  const ofHosts = forHosts(vm, known) ?? forFullStandby(vm, known) ?? forVoters(vm, known)
-  if (ofHosts !== undefined || passes(why)) return ofHosts ?? watch(vm)
+/** Returns the remedy for a VM whose standby cannot take it over for a lasting cause. */
+export function forUnfitStandby(vm: VmView, known: Known): Remedy {
+  const at = vm.copy?.at ?? ''
   if (neighbours(vm, known).length < 2) return withoutFailover(vm)
   // The VM's host looks for a better standby by itself, but only among the hosts that the protection rule names.
   const targets = targetsOf(vm, known)
@@ -50,15 +27,9 @@ export function forUnarmed(vm: VmView, known: Known): Remedy {
   }
 }
 
-export function forLateReplica(vm: VmView, known: Known): Remedy {
-  const [, name = ''] = /^(\S+) has no room/.exec(vm.unprotected?.why ?? '') ?? []
-  const full = peerNamed(known.peers, name, vm.site)
-  if (full !== undefined) return makeRoom(full)
-  const grant = forGrant(vm.unprotected?.why, known)
-  if (grant !== undefined) return grant
+export function nameHolders(vm: VmView, known: Known): Remedy | undefined {
   const targets = targetsOf(vm, known)
-  if (targets === undefined || !lacksHolder(vm))
-    return { next: vmCommand('points', [vm]), does: 'see which peer has which point' }
+  if (targets === undefined) return undefined
   const holders = withHolder(vm, known, targets)
   return {
     next: vmCommand('protect', [vm], ...replicaFlags(holders)),
@@ -66,25 +37,15 @@ export function forLateReplica(vm: VmView, known: Known): Remedy {
   }
 }
 
-/**
- * Advises freeing space on a standby whose quota or disk is too small. Such a standby reports the lack of space as the
- * failure of its download.
- */
-function forFullStandby({ copy, site }: VmView, { peers }: Known): Remedy | undefined {
-  const standby = peerNamed(peers, copy?.at ?? '', site)
-  const isFull = /are free for images|its disk may be full|cannot start it yet: .* is full/.test(
-    copy?.why ?? '',
-  )
-  return standby !== undefined && isFull ? makeRoom(standby) : undefined
+/** Advises another witness if the silent voter is a peer of another site. */
+export function forSilentVoter(vm: VmView, known: Known, { host }: Cause): Remedy {
+  const isWitness = known.peers.some((peer) => peer.site !== vm.site && isOut(peer) && peer.name === host)
+  return isWitness ? addWitness(vm, known) : watch(vm)
 }
 
 /** Returns the remedy for a site that lacks a voter although its own hosts are in service. */
-function forVoters(vm: VmView, known: Known): Remedy | undefined {
-  const why = vm.copy?.why ?? ''
+export function forFewVoters(vm: VmView, known: Known): Remedy {
   const far = known.peers.filter(({ site }) => site !== vm.site)
-  if (far.some((peer) => isOut(peer) && isNamed(peer, why.replace(' cannot vote now', ''))))
-    return addWitness(vm, known)
-  if (!why.includes('voters that it needs')) return undefined
   // A site with three peers may need a witness, because one peer may be configured not to vote. A site with two peers
   // has a witness already.
   const near = known.peers.filter(({ site }) => site === vm.site)
@@ -96,7 +57,7 @@ function forVoters(vm: VmView, known: Known): Remedy | undefined {
   }
 }
 
-function addWitness(vm: VmView, { peers, sites }: Known): Remedy {
+export function addWitness(vm: VmView, { peers, sites }: Known): Remedy {
   const isLimited = (site: string): boolean => sites.some(({ limited, name }) => name === site && limited)
   const far = peers.filter(({ site }) => site !== vm.site && !isLimited(site))
   if (far.length === 0) return withoutFailover(vm)
@@ -111,7 +72,7 @@ function addWitness(vm: VmView, { peers, sites }: Known): Remedy {
   }
 }
 
-function withoutCopy(vm: VmView, known: Known): Remedy {
+export function withoutCopy(vm: VmView, known: Known): Remedy {
   const targets = targetsOf(vm, known)
   if (targets === undefined) return watch(vm)
   const holders = withHolder(vm, known, targets)
@@ -153,7 +114,7 @@ function withHolder(vm: VmView, known: Known, targets: readonly string[]): reado
 const replicaFlags = (targets: readonly string[]): string[] =>
   targets.length === 0 ? ['--no-replicas'] : targets.flatMap((target) => ['--replica', target])
 
-const neighbours = (vm: VmView, known: Known): PeerView[] =>
+export const neighbours = (vm: VmView, known: Known): PeerView[] =>
   otherHosts(vm, known).filter(({ site }) => site === vm.site)
 
 const isNamed = (peer: PeerView, target: string): boolean =>

@@ -2,17 +2,18 @@
 import { SILENT_PHASE } from '../../../../storage/backup/backups.ts'
 import { listed } from '../../../base/text.ts'
 import type { JobView, VmView } from '../../../rpc/views.ts'
-import { adviceFor, copyFaultOf } from '../../../vm/copy-advice.ts'
+import { copyFaultOf } from '../../../vm/copy-advice.ts'
 import type { CopyMark } from '../../../vm/vm-marks.ts'
 import { lostDiskOf } from './lost-data.ts'
-import { forLateReplica, forUnarmed, forUnsynced } from './protection-remedies.ts'
-import { forBackup, forNoPoints, forTaken, remedy } from './remedies.ts'
+import { neighbours, withoutCopy, waitForHosts, forUnfitStandby } from './protection-remedies.ts'
+import { forBackup, forTaken, remedy } from './remedies.ts'
 import {
   copySince,
   isFenced,
   isLost,
   type Known,
   placesOf,
+  type Remedy,
   type Row,
   row,
   sentence,
@@ -21,6 +22,8 @@ import {
   vmsThat,
 } from './row.ts'
 import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+import { advise, howToArm } from './advice.ts'
+import { forHosts } from './host-remedies.ts'
 
 const unprotected =
   (kind: 'late' | 'paused') =>
@@ -36,7 +39,9 @@ const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row
   of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm) && !vm.lacksDisks),
   title,
   text: ([vm], known) => sentence(vm.backupFault?.why ?? '', known),
-  ...remedy(forBackup),
+  ...remedy<VmView>(
+    (vm, known) => advise('backup', vm.backupFault?.cause, vm, known) ?? forBackup(vm, known),
+  ),
 })
 
 export const PROTECTION_ROWS = {
@@ -56,7 +61,7 @@ export const PROTECTION_ROWS = {
       `No recovery points are made of ${vms.length === 1 ? `${vms[0].name} at ${vms[0].site}` : `${vms.length} VMs: ${placesOf(vms)}`}`,
     text: ([vm], known) =>
       `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
-    ...remedy(forNoPoints),
+    ...remedy(forPoints('show', 'see what holds it up')),
   }),
   'late-replica': row<VmView>({
     level: 'act',
@@ -68,7 +73,7 @@ export const PROTECTION_ROWS = {
     text: ([vm], known) =>
       `${sentence(vm.unprotected?.why ?? '', known)} More than the rule allows would be lost with the host.`,
     since: ({ safeAt }) => timeOf(safeAt),
-    ...remedy(forLateReplica),
+    ...remedy(forPoints('points', 'see which peer has which point')),
   }),
   'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
   'silent-place': row<JobView>({
@@ -103,7 +108,7 @@ export const PROTECTION_ROWS = {
     of: (known) => copyFault('in-sync')(known).filter((vm) => !lostDiskOf(vm, known)),
     title: vmsThat('is not armed', 'are not armed'),
     text: ([{ copy }], known) =>
-      `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && adviceFor(copy)}`,
+      `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && howToArm(copy)}`,
     since: copySince,
     ...remedy(forUnarmed),
   }),
@@ -117,4 +122,19 @@ export const PROTECTION_ROWS = {
     next: (vms) => vmCommand('show', vms),
     does: () => 'see its standby',
   }),
+}
+
+function forUnsynced(vm: VmView, known: Known): Remedy {
+  if (neighbours(vm, known).length === 0) return withoutCopy(vm, known)
+  return advise('copy', vm.copy?.cause, vm, known) ?? waitForHosts(vm, known)
+}
+
+function forUnarmed(vm: VmView, known: Known): Remedy {
+  return advise('copy', vm.copy?.cause, vm, known) ?? forHosts(vm, known) ?? forUnfitStandby(vm, known)
+}
+
+/** Returns the advice for late or missing recovery points. It is the command `verb` if the cause has no advice of its own. */
+function forPoints(verb: string, does: string) {
+  return (vm: VmView, known: Known): Remedy =>
+    advise('points', vm.unprotected?.cause, vm, known) ?? { next: vmCommand(verb, [vm]), does }
 }

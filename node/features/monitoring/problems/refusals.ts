@@ -1,55 +1,35 @@
 /**
- * Chooses the command that removes the cause for which a dry run of `vm failover` or `site recover` was refused. Causes
- * are matched on the text of the refusal.
+ * Chooses the command that removes the cause for which a dry run of `vm failover` or `site recover` was refused.
  *
  * A failover takes CPUs, memory and NICs from the recovery point, so changing them with `vm set` does not help. It
  * takes the policy, the placement rules and the devices from the current spec, so the advice changes only those.
  */
-import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
-import type { PeerView, VmView } from '../../../rpc/views.ts'
+import { describeFailure } from '../../../../protocols/errors.ts'
+import type { VmView } from '../../../rpc/views.ts'
 import { otherName } from '../../../state/volumes.ts'
-import { LACKS_FOLDER } from '../../../vm/disks-folder.ts'
-import { forUnknownFolder, lastResort, makeRoom, undoDrain } from './host-remedies.ts'
+import { lastResort } from './host-remedies.ts'
 import { isOut, type Known, placeOf, type Remedy, vmCommand } from './row.ts'
-
-type Reason = { readonly host: PeerView; readonly why: string }
-
-/**
- * The `vm set` flag that removes each cause of a refusal, and what the VM loses by it. `$1` stands for the pattern's
- * first capture.
- */
-const CHANGES: readonly (readonly [cause: RegExp, flag: string, value: string, loses: string])[] = [
-  [/has label ([^\s=]+)=/, '--label', '$1-', 'that label'],
-  [/the place is taken by/, '--apart', 'none', 'the rules that keep it apart'],
-  [/it is away from/, '--together', 'none', 'the rules that keep it with others'],
-  [/does not meet "[^"]*": (?!the place|it is away)/, '--require', 'none', 'what it requires of a host'],
-  [/(no|given?) device/, '--device', '', 'its devices'],
-]
+import type { Cause } from '../../../../protocols/causes.ts'
+import { causeInFailure, causesOfHosts } from '../../older-peers/sentences.ts'
+import { adviceOf, advise } from './advice.ts'
+import { firstDefined } from '../../../base/collections.ts'
 
 /**
  * Returns the remedy for a refused failover, or `undefined` if nothing has to change first. A failover wakes a sleeping
  * host itself, and its other refusals are temporary.
  */
-export function forRefusedFailover(vm: VmView, refusal: Failure, known: Known): Remedy | undefined {
-  const text = describeFailure(refusal)
-  if (text.includes('is pinned'))
-    return { next: vmCommand('set', [vm], '--policy', 'autonomous'), does: 'let it fail over' }
-  if (refusal.code !== 'NO_HOST') return undefined
-  const reasons = reasonsIn(text, vm.site, known)
-  const [ofHost] = reasons.flatMap((reason) => forHost(reason) ?? [])
-  if (ofHost !== undefined) return ofHost
-  for (const [cause, flag, value, loses] of CHANGES) {
-    const found = cause.exec(text)
-    if (found === null) continue
-    const next = vmCommand('set', [vm], flag, value.replace('$1', found[1] ?? ''))
-    return { next, does: `let it fail over without ${loses}` }
-  }
-  const [, port, name] = /port (\S+) is in use by ([\w-]+)/.exec(text) ?? []
-  if (name !== undefined)
-    return {
-      next: vmCommand('stop', [{ ...vm, name }]),
-      does: `free port ${port} for the failover; afterwards one of the two needs another --forward`,
-    }
+export function forRefusedFailover(vm: VmView, known: Known): Remedy | undefined {
+  const refusal = known.refusals?.get(vm.id)
+  if (refusal === undefined) return undefined
+  if (refusal.code !== 'NO_HOST') return advise('failover', causeInFailure(refusal), vm, known)
+  const causes = causesOfHosts(refusal.causes, describeFailure(refusal))
+  // Stopping another VM for its port comes last.
+  const ordered = causes.toSorted(
+    (a, b) => Number(a.code === 'port-in-use') - Number(b.code === 'port-in-use'),
+  )
+  const found =
+    forHost(causes, vm.site, known) ?? firstDefined(ordered, (cause) => advise('failover', cause, vm, known))
+  if (found !== undefined) return found
   const fork = `godwit vm failover ${placeOf(vm)} --as ${otherName(vm.name, vm.site, (each) => each === vm.name)} --to SITE`
   return {
     next: vmCommand('failover', [vm], '--force'),
@@ -64,35 +44,25 @@ export function forAbandoned(site: string, known: Known): Remedy {
       next: ['godwit', 'site', 'remove', site, '--force'],
       does: 'give up the VMs that are left, which have no replica or run elsewhere as forks',
     })
-  const { refusal, to = known.status.site } = known.recoveries?.get(site) ?? {}
+  const { causes: sent, refusal, to = known.status.site } = known.recoveries?.get(site) ?? {}
   const next = ['godwit', 'site', 'recover', site, '--to', to, '--force']
   const does = 'start its protected VMs from their replicas'
   if (refusal === undefined) return { next, does }
-  const [ofHost] = reasonsIn(refusal, to, known).flatMap((reason) => forHost(reason) ?? [])
+  const causes = causesOfHosts(sent, refusal)
+  const ofHost = forHost(causes, to, known)
   if (ofHost !== undefined) return ofHost
-  const [, lacked, other] = /has no bridge (\S+), only ([^\s,;]+)/.exec(refusal) ?? []
+  const { bridge, other } =
+    causes.filter((each) => each.code === 'no-bridge').find((each) => each.other) ?? {}
   return other === undefined
     ? { next, does: `${does}, once a host of ${to} has what they need` }
-    : { next: [...next, '--map-bridge', `${lacked}=${other}`], does: `${does}, if ${other} is the right LAN` }
-}
-
-function reasonsIn(text: string, site: string, { peers }: Known): Reason[] {
-  return peers.flatMap((host) => {
-    const why = text.split(new RegExp(`[:;] ${host.name}: `))[1]?.split('; ')[0]
-    return why === undefined || host.site !== site || host.witness || isOut(host) ? [] : { host, why }
-  })
+    : { next: [...next, '--map-bridge', `${bridge}=${other}`], does: `${does}, if ${other} is the right LAN` }
 }
 
 /** Returns a remedy that changes a host. Such remedies are preferred, because the VM loses nothing by them. */
-function forHost({ host, why }: Reason): Remedy | undefined {
-  if (host.draining && why.includes('drain')) return undoDrain(host)
-  if (why.includes('disk is full')) return makeRoom(host)
-  if (why.includes(LACKS_FOLDER)) return forUnknownFolder(host)
-  const [, key, value] =
-    /^has no label ([^\s=]+)=(\S+)/.exec(why) ?? /([\w./-]+) ?= ?([^\s"]+)": it has no label/.exec(why) ?? []
-  if (key === undefined) return undefined
-  return {
-    next: ['godwit', 'peer', 'label', placeOf(host), `${key}=${value}`],
-    does: `give ${host.name} the label that is required, if it is true of that host`,
-  }
+function forHost(causes: readonly Cause[], site: string, { peers }: Known): Remedy | undefined {
+  const hosts = peers.filter((peer) => peer.site === site && !peer.witness && !isOut(peer))
+  return firstDefined(hosts, (host) => {
+    const cause = causes.find((each) => each.host === host.name)
+    return cause && adviceOf(cause).host?.(host, cause)
+  })
 }

@@ -1,22 +1,10 @@
-/**
- * Chooses the command that resolves a VM's problem, where the command depends on the cause. Causes are matched on the
- * text that the VM's host reports.
- */
+/** Builds the commands that resolve the problems of a VM. advice.ts says which of them belongs to which cause. */
 import { hash } from 'node:crypto'
 import type { PeerView, VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
-import { COPY_LOST, DELETION_LOST, PASSED_ON } from '../../../vm/disk-state.ts'
 import { hostPort } from '../../../vm/forwards.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
-import {
-  forGrant,
-  forHosts,
-  forMissingPool,
-  forUnknownFolder,
-  lastResort,
-  makeRoom,
-} from './host-remedies.ts'
-import { forRefusedFailover } from './refusals.ts'
+import { forHostDisks, forUnknownFolder, lastResort } from './host-remedies.ts'
 import {
   hasFailed,
   hostOf,
@@ -30,7 +18,7 @@ import {
   vmCommand,
 } from './row.ts'
 import { isOldHostBack, isOnSpare, type TakenVm } from './takeovers.ts'
-import { BARRED } from '../../../vm/barred.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
 /** Builds the fields of a problem row that tell the operator what to type, from the remedy for the row's first case. */
 export const remedy = <C>(
@@ -48,23 +36,17 @@ export const remedy = <C>(
  */
 const SPARE_PORTS = { first: 20_000, count: 10_000 }
 
-/** Matches the causes of a failed start that another host may not have. */
-const OF_HOST = /port .* in use|bridge|(host|,) has no |cannot (have device|use runtime)/
-
 /** Returns whether the remedy for a VM depends on its spec or its protection rule. */
 export function needsDetail(vm: VmView): boolean {
   if (isLost(vm)) return vm.hostState === 'removed'
   return (
     vm.lacksDisks !== undefined ||
     hasFailed(vm) ||
-    lacksHolder(vm) ||
+    vm.unprotected?.cause?.code === 'no-holder' ||
     isDownForJob(vm) ||
     ['in-sync', 'out-of-sync'].includes(copyFaultOf(vm) ?? '')
   )
 }
-
-export const lacksHolder = ({ unprotected }: VmView): boolean =>
-  /would be on|peer or site/.test(unprotected?.why ?? '')
 
 export const isDownForJob = (vm: VmView): boolean =>
   vm.job !== '' && vm.wanted === 'running' && vm.state !== 'running' && !hasFailed(vm)
@@ -96,77 +78,46 @@ export function forMoving(vm: VmView, { details, peers }: Known): Remedy {
   }
 }
 
-export function forStopped(vm: VmView, known: Known): Remedy {
-  const { peers, unrecoverable, vms } = known
-  // If all remaining peers of the site are alive, the host that has not reported the VM was removed, and its disks are
+export function forPassedOn(vm: VmView, known: Known): Remedy | undefined {
+  if (known.peers.some(({ site, state }) => site === vm.site && state !== 'alive')) return undefined
+  // All remaining peers of the site are alive, so the host that has not reported the VM was removed, and its disks are
   // gone with it.
-  if (vm.why === PASSED_ON && peers.every(({ site, state }) => site !== vm.site || state === 'alive'))
-    return !unrecoverable?.has(vm.id)
-      ? {
-          next: vmCommand('restore', [vm], '--at', '1s'),
-          does: 'go back to its newest point, if the host that had it is gone',
-        }
-      : lastResort(known, {
-          next: vmCommand('delete', [vm], '--force'),
-          does: 'give it up, if the host that had it is gone; a backup can then be restored',
-        })
-  if (vm.why.startsWith(BARRED))
+  if (!known.unrecoverable?.has(vm.id))
     return {
-      next: vmCommand('set', [vm], '--no-barred'),
-      does: `let it start, only if it runs nowhere else; otherwise type godwit vm stop ${placeOf(vm)}`,
+      next: vmCommand('restore', [vm], '--at', '1s'),
+      does: 'go back to its newest point, if the host that had it is gone',
     }
-  if (vm.why === DELETION_LOST)
-    return {
-      next: vmCommand('delete', [vm], '--force'),
-      does: 'delete its record again, unless godwit vm list shows that another site has it',
-    }
-  const [, name] = /^it waits for ([\w-]+) to run/.exec(vm.why) ?? []
+  return lastResort(known, {
+    next: vmCommand('delete', [vm], '--force'),
+    does: 'give it up, if the host that had it is gone; a backup can then be restored',
+  })
+}
+
+export function forAwaited(vm: VmView, { vms }: Known, { vm: name }: Cause<'awaits-vm'>): Remedy {
   const awaited = vms.find((each) => each.site === vm.site && each.name === name)
   const twin = awaited?.wanted === 'stopped' ? runningTwinOf(awaited, vms) : undefined
   if (twin !== undefined)
     return { next: vmCommand('stop', [twin]), does: `make way for ${name}, which has the same addresses` }
-  if (name !== undefined)
-    return { next: vmCommand('start', [{ ...vm, name }]), does: 'start what it waits for' }
-  return /not confirmed|may hold the VM|may have taken it over/.test(vm.why)
-    ? {
-        next: vmCommand('start', [vm], '--force'),
-        does: 'start it, only if you know that it runs on no other host',
-      }
-    : { next: vmCommand('start', [vm]), does: 'start it now' }
+  return { next: vmCommand('start', [{ ...vm, name }]), does: 'start what it waits for' }
 }
 
-export function forFailed(vm: VmView, known: Known): Remedy {
-  if (vm.why.includes('are sealed for')) return sealAgain(vm)
-  const host = known.peers.find(({ id }) => id === vm.hostId)
-  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
-  if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
-  if (vm.why.endsWith(COPY_LOST))
-    return {
-      next: vmCommand('restore', [vm], '--at', '1s'),
-      does: 'go back to its newest point, best once the host that had it is back',
-    }
-  const verdicts = known.details?.get(vm.id)?.verdicts
+/** Advises a move, if another host of the VM's site would accept the VM. */
+export function moveAway(vm: VmView, known: Known): Remedy | undefined {
   const canMove =
-    verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
+    known.details?.get(vm.id)?.verdicts?.some(({ isPresent, refusal }) => !isPresent && refusal === '') ??
     otherHosts(vm, known).some((peer) => peer.site === vm.site && isUsable(peer))
-  // Another port is advised before a move, because the port may be in use on the other hosts too.
-  const forwards = withSparePort(vm, known)
-  if (forwards !== undefined)
-    return {
-      next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
-      does: `give it another port, unless you stop what has that one${canMove ? ' or move the VM' : ''}`,
-    }
-  // Placement's reason for refusing the current host is added, because QEMU's error does not always say what the host
-  // lacks.
-  const why = `${vm.why}, ${verdicts?.find(({ isPresent }) => isPresent)?.refusal ?? ''}`
-  if (canMove && OF_HOST.test(why))
-    return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
-  const [, bridge] = /has no bridge ([^\s,]+)/.exec(why) ?? []
-  const ofBridge = bridge && (forHosts(vm, known) ?? withoutBridge(vm, bridge, known))
-  if (ofBridge) return ofBridge
+  if (!canMove) return undefined
+  return { next: vmCommand('move', [vm], '--to', 'auto'), does: 'run it on another host' }
+}
+
+/** Advises another port before a move, because the port may be in use on the other hosts too. */
+export function forTakenPort(vm: VmView, known: Known, { port }: Cause<'port-in-use'>): Remedy | undefined {
+  const move = moveAway(vm, known)
+  const forwards = withSparePort(vm, known, port)
+  if (forwards === undefined) return move
   return {
-    next: vmCommand('start', [vm]),
-    does: `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`,
+    next: vmCommand('set', [vm], ...forwards.flatMap((each) => ['--forward', each])),
+    does: `give it another port, unless you stop what has that one${move ? ' or move the VM' : ''}`,
   }
 }
 
@@ -174,7 +125,7 @@ export function forFailed(vm: VmView, known: Known): Remedy {
  * Advises switching the NICs on a missing bridge to NAT. `--nic` replaces all NICs, so the command repeats the
  * unchanged NICs.
  */
-function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy | undefined {
+export function withoutBridge(vm: VmView, bridge: string, { details }: Known): Remedy | undefined {
   const nics = details?.get(vm.id)?.spec.nics ?? []
   if (!nics.some((nic) => nic.bridge === bridge)) return undefined
   const flags = nics.flatMap((nic) => [
@@ -212,16 +163,12 @@ export const sealAgain = (vm: VmView): Remedy => ({
   does: 'seal them for its site, with one --secret for each',
 })
 
-const takenPortOf = ({ why }: VmView): string | undefined =>
-  /port (\d+\/\w+) of its host is in use/.exec(why)?.[1]
-
 /**
  * Returns the VM's port forwards with another port in place of the port that is in use. All forwards are returned,
  * because `--forward` replaces the whole list. The new port differs from VM to VM, and from one attempt to the next if
  * it is in use too.
  */
-function withSparePort(vm: VmView, { details }: Known): string[] | undefined {
-  const taken = takenPortOf(vm)
+function withSparePort(vm: VmView, { details }: Known, taken: string): string[] | undefined {
   const forwards = details?.get(vm.id)?.spec.nics.find((nic) => nic.forwards?.length)?.forwards ?? []
   if (!forwards.some((each) => hostPort(each) === taken)) return undefined
   const drawn = hash('sha256', `${vm.id} ${taken}`, 'buffer').readUInt32BE()
@@ -246,9 +193,8 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
       does: 'run it from its copy, if the disks are lost',
     }
   // The host is repaired first, because it restores nothing into a disks folder that it does not recognize.
-  const host = known.peers.find(({ id }) => id === vm.hostId)
-  if (host?.unknownDisksFolder !== undefined) return forUnknownFolder(host)
-  if (host?.poolFault?.stops.split(', ').includes(vm.name) === true) return forMissingPool(host)
+  const ofHost = forHostDisks(vm, known)
+  if (ofHost !== undefined) return ofHost
   if (vm.lacksDisks?.hasPoint || vm.safeAt)
     return {
       next: vmCommand('restore', [vm], '--at', '1s'),
@@ -259,15 +205,17 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
   return fromBackup(vm, known) ?? giveUp
 }
 
-/** Returns the remedy for a VM whose host was removed, at a site that has a leader. */
-export function forStranded(vm: VmView, known: Known): Remedy {
+/**
+ * Returns the remedy for a VM whose host was removed, at a site that has a leader.
+ * @param lifted The command that removes an obstacle to its failover, if there is an obstacle.
+ */
+export function forStranded(vm: VmView, known: Known, lifted: Remedy | undefined): Remedy {
   const next = vmCommand('delete', [vm], '--force')
   if (vm.deleting) return { next, does: 'end its deletion' }
   const replaced = forReplaced(vm, known)
   if (replaced !== undefined) return replaced
-  const refusal = known.refusals?.get(vm.id)
-  const lifted = refusal && forRefusedFailover(vm, refusal, known)
   if (lifted !== undefined) return lifted
+  const refusal = known.refusals?.get(vm.id)
   // The dry run's answer is checked too, because the log may name a standby whose copy was never made.
   const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
   if (!hasNothing && !known.unrecoverable?.has(vm.id))
@@ -308,10 +256,7 @@ function fromBackup(vm: VmView, { details, peers }: Known): Remedy | undefined {
   }
 }
 
-export function forBackup(vm: VmView, known: Known): Remedy {
-  const { peers } = known
-  const grant = forGrant(vm.backupFault?.why, known)
-  if (grant !== undefined) return grant
+export function forBackup(vm: VmView, { peers }: Known): Remedy {
   const { kind, to, via } = vm.backupFault ?? {}
   if (to === undefined || via === undefined)
     return {
@@ -331,18 +276,6 @@ export function forBackup(vm: VmView, known: Known): Remedy {
         does: 'repeat the drill, once the cause is mended',
       }
     : { on, next: vmCommand('backup', [vm], '--to', to), does: 'write one now, after which the rule goes on' }
-}
-
-export function forNoPoints(vm: VmView): Remedy {
-  return /full|quota|room|space|free/.test(vm.unprotected?.why ?? '')
-    ? makeRoom(hostOf([vm]))
-    : { next: vmCommand('show', [vm]), does: 'see what holds it up' }
-}
-
-export function forSlow(vm: VmView): Remedy {
-  return vm.why.includes('a restart of the peer')
-    ? { on: { site: vm.site, name: vm.host }, next: ['godwit', 'peer', 'restart'], does: 'end the step' }
-    : { next: vmCommand('show', [vm]), does: 'see the step and the host' }
 }
 
 export function forTaken(vm: TakenVm, { peers }: Known): Remedy {

@@ -12,12 +12,12 @@ import { isHostSilent } from '../../../vm/vm-marks.ts'
 import { isSameMachine } from '../../../vm/twins.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
-import { PAUSED_BY_LEASE } from '../../../reconcile/local-vm.ts'
 import type { UnmadeDisk } from '../../../rpc/operations/vms.ts'
 import type { RecoveredVm } from '../../failover/lost-site/recovered.ts'
 import type { PeerName } from '../../../toolkit/lookup.ts'
 import type { LostGroup } from '../../failover/lost-site/removed-hosts.ts'
 import type { Lost } from '../../volumes/views.ts'
+import type { PauseReason } from '../../../drivers/guests.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -81,7 +81,7 @@ export type Detail = {
   /** The move for which the VM is down. */
   readonly move?: Pick<JobView, 'phase' | 'toPeer' | 'toSite'>
   /** For a failed VM, the reason why placement excludes each host of its site. */
-  readonly verdicts?: readonly Pick<HostVerdict, 'isPresent' | 'refusal'>[]
+  readonly verdicts?: readonly Pick<HostVerdict, 'cause' | 'isPresent' | 'refusal'>[]
 }
 export type Remedy = { readonly next: readonly string[]; readonly does: string; readonly on?: PeerName }
 export type Recommended = Recommendation & { readonly name: string }
@@ -89,7 +89,7 @@ export type Recommended = Recommendation & { readonly name: string }
  * The site that should get the VMs of an abandoned site. `refusal` says why the dry run has found a host for none of
  * those VMs.
  */
-export type Recovery = { readonly to: string; readonly refusal?: string }
+export type Recovery = { readonly to: string; readonly refusal?: string; readonly causes?: unknown }
 export type Level = ProblemView['level']
 export type Cases<C> = readonly [C, ...C[]]
 export type Row<C> = {
@@ -120,14 +120,16 @@ export const othersOf = ({ sites }: Known): SiteView[] =>
  * Returns whether a VM is paused in a way that `vm resume` can end. That excludes a pause by the watchdog, which sets
  * `health`, and a pause after the lease has expired.
  */
-export const isPaused = ({ copy, health, job, state, wanted, why }: VmView): boolean =>
+export const isPaused = ({ cause, copy, health, job, state, wanted }: VmView): boolean =>
   state === 'paused' &&
-  why !== PAUSED_BY_LEASE &&
+  !isPausedBy({ cause }, 'fenced') &&
   health === undefined &&
   copy?.state !== 'disarming' &&
   wanted === 'running' &&
   job === ''
-export const isFenced = ({ state, why }: VmView): boolean => state === 'paused' && why === PAUSED_BY_LEASE
+export const isPausedBy = ({ cause }: Pick<VmView, 'cause'>, by: PauseReason): boolean =>
+  cause?.code === 'paused' && cause.by === by
+export const isFenced = (vm: VmView): boolean => vm.state === 'paused' && isPausedBy(vm, 'fenced')
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
 /** Returns the running twin because of which a start or a failover of the given VM fails with TWIN_RUNS. */

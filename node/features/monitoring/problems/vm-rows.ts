@@ -2,13 +2,12 @@
  * Defines the problems of single VMs whose hosts answer: VMs that have failed, are paused or unhealthy, or lack
  * something.
  */
-import { PAUSED_BY_FULL_DISK, PAUSED_BY_OPERATOR } from '../../../reconcile/local-vm.ts'
 import type { VmView } from '../../../rpc/views.ts'
 import { copyFaultOf } from '../../../vm/copy-advice.ts'
 import { machineOf } from '../../../vm/twins.ts'
-import { DOCTOR } from './host-remedies.ts'
+import { DOCTOR, forHostDisks } from './host-remedies.ts'
 import { lostDiskOf } from './lost-data.ts'
-import { forFailed, forMissingDisks, forSlow, remedy } from './remedies.ts'
+import { forMissingDisks, remedy } from './remedies.ts'
 import {
   type Cases,
   copySince,
@@ -17,20 +16,24 @@ import {
   isFenced,
   isLost,
   isPaused,
+  isPausedBy,
   type Known,
   placeOf,
   placesOf,
   reasonsOf,
+  type Remedy,
   row,
   sentence,
   vmCommand,
   vmsThat,
 } from './row.ts'
+import { causeIn } from '../../older-peers/sentences.ts'
+import { advise } from './advice.ts'
 
 /** The transient states of a VM, which last only while its host performs one step. */
 const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
 
-const isOnFullDisk = ({ why }: VmView): boolean => why === PAUSED_BY_FULL_DISK
+const isOnFullDisk = (vm: VmView): boolean => isPausedBy(vm, 'disk-full')
 
 const resume = (vms: Cases<VmView>): string[] => vmCommand('resume', vms)
 
@@ -112,7 +115,7 @@ export const VM_ROWS = {
     level: 'act',
     of: ({ vms }) =>
       vms
-        .filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR)
+        .filter((vm) => isPaused(vm) && !isLost(vm) && vm.why !== '' && !isPausedBy(vm, 'operator'))
         // The first VM decides the advice, so a VM that needs a command comes before a VM that resumes by itself.
         .toSorted((a, b) => Number(isOnFullDisk(a)) - Number(isOnFullDisk(b))),
     title: vmsThat('is paused', 'are paused'),
@@ -136,7 +139,7 @@ export const VM_ROWS = {
   'paused-vm': row<VmView>({
     level: 'watch',
     of: ({ vms }) =>
-      vms.filter((vm) => isPaused(vm) && !isLost(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
+      vms.filter((vm) => isPaused(vm) && !isLost(vm) && (vm.why === '' || isPausedBy(vm, 'operator'))),
     title: vmsThat('is paused', 'are paused'),
     text: ([{ why }], known) =>
       why === '' ? 'It keeps its memory, and does nothing.' : sentence(why, known),
@@ -172,6 +175,22 @@ export const VM_ROWS = {
     on: hostOf,
     ...DOCTOR,
   }),
+}
+
+function forFailed(vm: VmView, known: Known): Remedy {
+  // Placement's cause for refusing the present host counts too, because QEMU's error does not always say what the host
+  // lacks.
+  const verdict = known.details?.get(vm.id)?.verdicts?.find(({ isPresent }) => isPresent)
+  const refusal = verdict && causeIn({ ...verdict, why: verdict.refusal })
+  const found =
+    forHostDisks(vm, known) ?? advise('failed', vm.cause, vm, known) ?? advise('failed', refusal, vm, known)
+  const does = `try again, once the cause is mended (godwit vm logs ${placeOf(vm)})`
+  return found ?? { next: vmCommand('start', [vm]), does }
+}
+
+function forSlow(vm: VmView, known: Known): Remedy {
+  const general = { next: vmCommand('show', [vm]), does: 'see the step and the host' }
+  return advise('slow', vm.cause, vm, known) ?? general
 }
 
 function illnessOf([vm]: Cases<VmView>): string {

@@ -8,6 +8,7 @@ import { type Phrase, spelled, type Words } from '../../../../protocols/phrases.
 import { refusedPinned } from '../../../../migration/move/mode.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
+import type { Cause } from '../../../../protocols/causes.ts'
 
 type Asked = { readonly vm: string; readonly host: string }
 type Say = Phrase['say']
@@ -56,16 +57,11 @@ export const REMEDIES: Rows = {
   'other-label': withoutLabel,
 }
 
-type Reason = { readonly host: string; readonly why: Words }
+type Reason = { readonly host: string; readonly why: Words; readonly cause?: Cause | undefined }
 
-/**
- * Matches the reasons that already name their remedy. They are plain text and not `Phrase` codes, because peers of
- * older releases must be able to show them.
- */
-const HAS_REMEDY = /install the package|--require/
-
-function nextFor(vm: string, { host, why }: Reason): { next?: string } {
-  if (typeof why === 'string' && HAS_REMEDY.test(why)) return {}
+function nextFor(vm: string, { cause, host, why }: Reason): { next?: string } {
+  // Such a sentence names what the host lacks, and a list of the host's VMs would not help.
+  if (typeof why === 'string' && cause?.code === 'host-lacks') return {}
   const row = typeof why === 'string' ? vmsThere : (REMEDIES[why.say] as typeof vmsThere | undefined)
   return row === undefined ? {} : { next: row(why, { vm, host }) }
 }
@@ -92,9 +88,11 @@ export const atSource = (failure: Failure, vm: string, host: string): Failure =>
   failure.code === 'DISK_FULL' && !failure.path.includes(':') ? { ...failure, vm, host } : failure
 
 /** Builds the failure of a move for which none of these hosts can be chosen. */
-export function noHostFor(vm: string, reasons: readonly Reason[]): Failure {
+export function noHostFor(vm: string, reasons: readonly Reason[], causes: readonly Cause[]): Failure {
   const [first] = reasons
-  if (first !== undefined) return { code: 'NO_HOST', vm, reasons: [...reasons], ...nextFor(vm, first) }
+  const cause = causes.find(({ host }) => host === first?.host)
+  if (first !== undefined)
+    return { code: 'NO_HOST', vm, reasons: [...reasons], ...nextFor(vm, { ...first, cause }) }
   const why = 'its site has no other host; name another site'
   return { code: 'MOVE_REFUSED', vm, why, next: 'godwit site list' }
 }

@@ -145,7 +145,7 @@ export class PlanRunner {
       return true
     }
     if (failure.code === 'JOB_UNWATCHED') return true
-    return step.waits && KINDS[step.kind]?.isPassing(endOf(failure)) === true
+    return step.waits && KINDS[step.kind]?.isPassing({ ...failure, ...endOf(failure) }) === true
   }
 }
 

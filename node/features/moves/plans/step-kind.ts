@@ -27,7 +27,7 @@ export type StepKind = {
   /** Starts the step's job. A repeated call starts no second job. `after` lists the jobs that must take effect first. */
   start(scene: Scene, after: string[]): Routine<{ job: string; warnings?: string[] | undefined }>
   /** Returns whether a failure is temporary, and ends when a peer, a link or a leader is back. */
-  isPassing(failure: Pick<End, 'code' | 'error'>): boolean
+  isPassing(failure: Pick<End, 'code' | 'error'> & { readonly cause?: unknown }): boolean
 }
 
 /** Serializes a value for a field of a step. Returns an empty string if the JSON is too long. */

@@ -11,15 +11,12 @@
  *     kept-points.ts        makes points of disks that were set aside
  *     following.ts          transfers snapshots to a VM's new host after a move
  */
-import { describeFailure } from '../../../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../../../protocols/ids.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
 import type { Agreement } from '../../../cluster/agreement/agreement.ts'
 import type { Events } from '../../../base/events/event-log.ts'
 import type { Vms } from '../../../reconcile/vms.ts'
-import { UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
-import { shortened } from '../../../base/text.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
 import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
@@ -47,6 +44,7 @@ import { revisionOfDisks } from '../../../state/fleet-vms.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
+import { forGossip, reasonOf } from '../../../base/reasons.ts'
 
 type Ports = Omit<CapturerPorts, 'forReplicas' | 'mayUseDeltas' | 'revisionOf' | 'vms'> &
   Omit<ReceiverPorts, 'mayUseDeltas'> &
@@ -123,10 +121,9 @@ export class Points {
    */
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
-    const why = failure && shortened(describeFailure(failure), UNPROTECTED_WHY_MAX)
     return {
       ...this.sender.marksOf(vm),
-      ...(why && { unprotected: { kind: 'paused', why } }),
+      ...(failure && { unprotected: { kind: 'paused', ...forGossip(reasonOf(failure)) } }),
     }
   }
 

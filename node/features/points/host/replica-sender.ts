@@ -10,12 +10,11 @@ import type { Clock } from '../../../../protocols/clock.ts'
 import { codec } from '../../../../protocols/codec.ts'
 import type { DiskState } from '../../../../protocols/disk-state.ts'
 import { compareEpochs } from '../../../../protocols/epoch.ts'
-import { describeFailure, type Failure } from '../../../../protocols/errors.ts'
+import type { Failure } from '../../../../protocols/errors.ts'
 import { type ImageId, type PeerId, peerId, ulid, type VmId, vmId } from '../../../../protocols/ids.ts'
-import { REPLICA_ANSWER_MS, UNPROTECTED_WHY_MAX } from '../../../../protocols/limits.ts'
+import { REPLICA_ANSWER_MS } from '../../../../protocols/limits.ts'
 import { type Point, withoutDeltas } from '../../../../protocols/points.ts'
 import { boolean, integer, type Of, record, text } from '../../../../protocols/shape.ts'
-import { shortened } from '../../../base/text.ts'
 import { key } from '../../../../storage/keyspace.ts'
 import type { Grant } from '../../../../storage/records.ts'
 import type { Store } from '../../../../storage/store.ts'
@@ -37,6 +36,8 @@ import { asStep, formFrom } from './replica-forms.ts'
 import type { Resolver } from './resolver.ts'
 import type { Schedule } from './schedule.ts'
 import { isResting } from '../../../state/sleep.ts'
+import { because, type Reason } from '../../../../protocols/causes.ts'
+import { forGossip, reasonOf } from '../../../base/reasons.ts'
 
 export type SenderPorts = Pick<CapturerPorts, 'drivers' | 'use'> & {
   readonly self: PeerId
@@ -87,7 +88,7 @@ type Stream = {
   completeMs: number | undefined
   failures: number
   /** The current failure. `sinceMs` is Infinity if the holder is not to blame for it. */
-  failure: { readonly why: string; readonly sinceMs: number } | undefined
+  failure: (Reason & { readonly sinceMs: number }) | undefined
   /**
    * Whether no peer of the mesh matches the target. The replica then counts as late at once, because waiting for the
    * rpo would only delay the warning.
@@ -170,7 +171,7 @@ export class ReplicaSender {
     const late = streams.find(({ isLate }) => isLate)
     return {
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
-      ...(late && { unprotected: { kind: 'late', why: shortened(whyLate(late), UNPROTECTED_WHY_MAX) } }),
+      ...(late && { unprotected: { kind: 'late', ...forGossip(whyLate(late)) } }),
     }
   }
 
@@ -353,12 +354,12 @@ export class ReplicaSender {
   #fail(stream: Stream, failure: Failure, at = stream.holder): void {
     const nowMs = this.#holdings.uptimeMs()
     const name = uniqueName(this.#ports.agreement.mesh.state, at ?? '') ?? stream.target
-    const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
+    const { cause, why } = reasonOf(failure)
     // A used-up budget or a fault of this host is no reason to change the holder, because a new holder would need all
     // data again.
     const isHolderBlameless = failure.code === 'BUDGET_SPENT' || at !== stream.holder
     const sinceMs = isHolderBlameless ? Infinity : Math.min(nowMs, stream.failure?.sinceMs ?? nowMs)
-    stream.failure = { why, sinceMs }
+    stream.failure = { why: WHY[failure.code]?.(name) ?? why, cause: { ...cause, host: name }, sinceMs }
     stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
   }
 
@@ -378,7 +379,7 @@ export class ReplicaSender {
     stream.isLate = isLate
     const { name } = grant
     if (isLate)
-      events.record('replica-late', { vm, name, rpo: rule.rpo ?? DEFAULT_RPO, why: whyLate(stream) })
+      events.record('replica-late', { vm, name, rpo: rule.rpo ?? DEFAULT_RPO, why: whyLate(stream).why })
     else events.record('replica-current', { vm, name, target })
   }
 
@@ -402,8 +403,11 @@ const WHY: Partial<Record<Failure['code'], (holder: string) => string>> = {
 
 const contentName = (point: Point): string => imagesIn(withoutDeltas(point)).join('')
 
-function whyLate({ failure, isSending, receipt, target }: Stream): string {
-  if (failure !== undefined) return failure.why
-  if (receipt === undefined) return `the first copy to ${target} is not complete yet`
-  return isSending ? `the transfer to ${target} takes too long` : 'no newer point could be made yet'
+function whyLate({ failure, isSending, receipt, target }: Stream): Reason {
+  if (failure !== undefined) return failure
+  if (receipt === undefined) return because('temporary', `the first copy to ${target} is not complete yet`)
+  return because(
+    'temporary',
+    isSending ? `the transfer to ${target} takes too long` : 'no newer point could be made yet',
+  )
 }

@@ -126,5 +126,5 @@ longSerial('the keeper of an earlier version gets no signal, and its guest no fe
   await t.throwsAsync(next.fence(0), { message: /earlier version/ })
   await next.fence()
   t.like(await next.inspect(), [{ state: 'running' }])
-  t.regex(next.fences.whyUnable(vm) ?? '', /earlier version/)
+  t.regex(next.fences.whyUnable(vm)?.why ?? '', /earlier version/)
 })

@@ -172,7 +172,7 @@ longSerial('a guest with a disk as earlier versions plug it gets no copy', async
     drive: 'old',
   })
   await guest.restartPeer()
-  t.regex(guest.link().whyUnable ?? '', /earlier version/)
+  t.regex(guest.link().whyUnable?.why ?? '', /earlier version/)
   await t.throwsAsync(paired(guest), { message: /earlier version/ })
 })
 

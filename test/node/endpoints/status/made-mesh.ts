@@ -10,6 +10,7 @@ import {
   statusView,
   vmView,
 } from '../../cli/support.ts'
+import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
 
 const NAMES =
   'aalst antwerp arlon ath bruges brussels charleroi deinze diest dinant eeklo eupen geel genk ghent halle hasselt head-office huy ieper kortrijk leuven lier liege lokeren mechelen menen mons namur ninove ostend ronse seraing spa tienen tournai turnhout verviers wavre zottegem'.split(
@@ -118,7 +119,15 @@ export function madeMesh(nowMs: number, trouble: Trouble = {}): MadeMesh {
     clockAheadMs: 0,
     problems: [],
   }
-  const problems = problemsOf({ nowMs, status, sites, peers, vms, jobs, isEndpointOpen: false })
+  const problems = problemsOf({
+    nowMs,
+    status,
+    sites,
+    peers,
+    vms: vms.map(withCauses),
+    jobs,
+    isEndpointOpen: false,
+  })
   return {
     status: { ...status, problems },
     sites,

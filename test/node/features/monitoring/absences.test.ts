@@ -30,7 +30,7 @@ test('no advice starts a VM beside its fork', (t) => {
   t.deepEqual(advice({ ...db, hostState: 'removed' }, fork), ['delete db --force'])
   t.deepEqual(advice({ ...db, hostState: 'removed' }, { ...fork, ...off }), ['failover db --force'])
   t.deepEqual(advice({ ...db, state: 'failed', lacksDisks: { hasPoint: true } }, fork), ['delete db --force'])
-  const waiting = { ...first, state: 'stopped', why: 'it waits for db to run' } as const
+  const waiting = { ...first, state: 'stopped', cause: { code: 'awaits-vm', vm: 'db' } } as const
   t.deepEqual(advice(waiting, { ...db, ...off }, fork), ['stop fork'])
 })
 

@@ -5,12 +5,22 @@ import type { Known } from '../../../../node/features/monitoring/problems/proble
 import { groupView, jobView } from '../../cli/support.ts'
 import type { FleetSiteView, FleetStatus } from '../../../../node/rpc/operations/rollouts.ts'
 import { madeMesh, type Trouble } from '../../endpoints/status/made-mesh.ts'
+import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')
 
 export function known(trouble: Trouble = {}, change: Partial<Known> = {}): Known {
   const { jobs, peers, sites, status, vms } = madeMesh(NOW, { sites: 4, vms: 12, ...trouble })
-  return { nowMs: NOW, status, sites, peers, vms, jobs, isEndpointOpen: false, ...change }
+  return {
+    nowMs: NOW,
+    status,
+    sites,
+    peers,
+    vms: vms.map(withCauses),
+    jobs,
+    isEndpointOpen: false,
+    ...change,
+  }
 }
 export const vmWith = (change: Partial<VmView>) => ({
   change: (vm: VmView, at: number) => (at === 1 ? { ...vm, ...change } : vm),
@@ -230,8 +240,14 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     since: '2026-11-21T11:00:00.000Z',
   }),
   'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
-  'unproven-vm': fleet({}, { state: 'held', why: 'till has not passed its checks with revision 7' }),
-  'vm-outside-fleet': fleet({}, { state: 'left', why: 'use `godwit fleet adopt till`' }),
+  'unproven-vm': fleet(
+    {},
+    { state: 'held', why: 'till has not passed its checks with revision 7', cause: { code: 'unproven' } },
+  ),
+  'vm-outside-fleet': fleet(
+    {},
+    { state: 'left', why: 'use `godwit fleet adopt till`', cause: { code: 'outside-fleet' } },
+  ),
   'outdated-site': fleet(
     {},
     { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },

@@ -3,10 +3,10 @@ import test from 'ava'
 import { type Known, problemsOf } from '../../../../node/features/monitoring/problems/problems.ts'
 import { type Detail, placeOf } from '../../../../node/features/monitoring/problems/row.ts'
 import type { ProblemView, VmView } from '../../../../node/rpc/views.ts'
-import { COPY_LOST, PASSED_ON } from '../../../../node/vm/disk-state.ts'
 import { ABILITIES, simulated } from '../../../pairs/simulated.ts'
 import { long } from '../../../tier.ts'
 import { known } from './examples.ts'
+import { withCauses } from '../../../../node/features/older-peers/sentences.ts'
 
 const well = known()
 const till = well.vms.find(({ site }) => site === 'arlon') as VmView
@@ -16,7 +16,7 @@ function advised(change: Partial<VmView>, detail?: Partial<Detail>, more?: Parti
   const details = new Map<string, Detail>(
     detail && [[till.id, { spec: { nics: [] }, protect: {}, ...detail }]],
   )
-  const [problem] = problemsOf({ ...well, vms: [{ ...till, ...change }], details, ...more })
+  const [problem] = problemsOf({ ...well, vms: [withCauses({ ...till, ...change })], details, ...more })
   return problem?.next.slice(1).join(' ').replace(placeOf(till), 'VM') ?? ''
 }
 
@@ -71,7 +71,7 @@ test('nothing is given up that may still come back', (t) => {
   t.is(advised(lost, { protect: { backups: two }, hasBackups: [undefined, true] }), 'backup restore /nas VM')
   t.is(advised(lost), 'vm show VM -o yaml')
   t.is(advised({ hostState: 'removed' }), 'vm failover VM --force')
-  t.is(advised({ state: 'failed', why: `till ${COPY_LOST}` }), 'vm restore VM --at 1s')
+  t.is(advised({ state: 'failed', cause: { code: 'copy-lost' } }), 'vm restore VM --at 1s')
   const abandonedSites = ['ghent']
   t.is(advised({}, {}, { abandonedSites }), 'site recover ghent --to head-office --force')
   t.is(
@@ -92,7 +92,7 @@ test('a VM is given up once no peer has anything of it, and none sleeps', (t) =>
 })
 
 test('a VM that was passed on to a removed host goes back or is given up, but not while a host is silent', (t) => {
-  const passedOn = { state: 'stopped', why: PASSED_ON } as const
+  const passedOn = { state: 'stopped', cause: { code: 'passed-on' } } as const
   t.is(advised(passedOn, {}), 'vm restore VM --at 1s')
   t.is(advised(passedOn, {}, { unrecoverable: new Set([till.id]) }), 'vm delete VM --force')
   const peers = well.peers.map((peer) =>

@@ -1,0 +1,110 @@
+/**
+ * Finds the causes of the reasons that peers up to release 0.2.0 send as sentences alone. Such a peer also drops the
+ * causes from the reports that it passes on.
+ *
+ * Invariant: the table is frozen. It describes released sentences, so a new or reworded sentence gets no row.
+ */
+import { type Cause, type CauseCode, readCause } from '../../../protocols/causes.ts'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+
+/** The first row that matches gives the code. Its named groups are the parameters, and so is the row's third column. */
+const SENTENCES: readonly (readonly [pattern: RegExp, code: CauseCode, parameters?: object])[] = [
+  [/^it is barred from starting/, 'barred'],
+  [/^this host has passed it on/, 'passed-on'],
+  [/^no host has it: a recovery/, 'deletion-lost'],
+  [/^it waits for (?<vm>[\w-]+) to run/, 'awaits-vm'],
+  [/not confirmed|may hold the VM|may have taken it over/, 'maybe-elsewhere'],
+  [/was to go on is not on this host$/, 'copy-lost'],
+  [/a restart of the peer/, 'step-hangs'],
+  [/are sealed for/, 'sealed'],
+  [/(no reachable peer has|does not have)[^;]* image (?<image>[\da-f]{8,})/, 'no-image'],
+  [/^paused by an (?<by>operator)$/, 'paused'],
+  [/^disk full$/, 'paused', { by: 'disk-full' }],
+  [/^frozen: its lease has ended$/, 'paused', { by: 'fenced' }],
+  [/^it has suspended itself$/, 'paused', { by: 'asleep' }],
+  [/^disk error$/, 'paused', { by: 'disk-error' }],
+  [/^its (operating system )?(?<by>crashed|watchdog)( has fired)?$/, 'paused'],
+  [/`godwit fleet adopt/, 'outside-fleet'],
+  [/has not passed its checks with revision/, 'unproven'],
+  [/has changed since it was read/, 'spec-outdated'],
+  [/another vm set/, 'spec-busy'],
+  [/no peer of that site is connected$/, 'site-unreachable'],
+  [/^is hidden under a disk/, 'pool-covered'],
+  [/^copying the images of revision/, 'copy-timeout'],
+  [/is pinned/, 'pinned'],
+  [/catching up$/, 'catching-up'],
+  [/restart or move it/, 'needs-restart'],
+  [/no witness/, 'no-witness'],
+  [/(^(?<host>\S+))? cannot vote now/, 'silent-voter'],
+  [/voters that it needs/, 'few-voters'],
+  [/would be on|peer or site/, 'no-holder'],
+  [/site (?<site>\S+) is limited, and this concerns site (?<at>[\w-]+)/, 'site-limited'],
+  [/has no room to run it/, 'no-room'],
+  [
+    /(^| )(?<host>\S+) (has a full disk|has no room|does not keep up|cannot start it yet: .* is full)/,
+    'disk-full',
+  ],
+  [/are free for images/, 'store-full'],
+  [/disk (of .* )?is full|No space left|quota exceeded/, 'disk-full'],
+  [/lacks its folder of disks/, 'no-folder'],
+  [/^(?<host>\S+) is drained|is draining/, 'drained'],
+  [/(^| )(?<host>\S+) is (going to sleep|asleep)/, 'resting'],
+  [/is (armed after|stopping|being moved|fetching|unreachable|lost|unknown|no peer)/, 'temporary'],
+  [/does not (answer|renew)|cannot start it yet|cannot write/, 'temporary'],
+  [/^no host can hold|has no other host/, 'no-standby'],
+  [/port (?<port>\S+) (of its host is in use|is in use by (?<vm>[\w-]+))/, 'port-in-use'],
+  [/has no bridge (?<bridge>[^\s,]+)(, only (?<other>[^\s,;]+))?/, 'no-bridge'],
+  [/^has no label (?<label>[^\s=]+)=(?<value>\S+)/, 'no-label'],
+  [/"(?<label>[\w./-]+) ?= ?(?<value>[^\s"]+)": it has no label/, 'no-label'],
+  [/has label (?<label>[^\s=]+)=/, 'other-label'],
+  [/the place is taken by/, 'not-apart'],
+  [/it is away from/, 'not-together'],
+  [/does not meet "/, 'not-met'],
+  [/(no|given?|cannot have) device/, 'no-device'],
+  [/bridge|(^|host |, )has no |cannot use runtime|cannot start it: /, 'host-lacks'],
+  [/^disk \d/, 'bad-disk'],
+]
+
+/** Only this many characters of a sentence are searched, which bounds the work for a text from another peer. */
+const SEARCHED_MAX = 500
+
+type Sent = { readonly why?: string | undefined; readonly cause?: unknown }
+
+/** Returns the cause that a peer has sent, or else the cause of its sentence. */
+export function causeIn({ cause, why = '' }: Sent): Cause {
+  if (cause !== undefined) return readCause(cause)
+  for (const [pattern, code, parameters] of SENTENCES) {
+    const found = pattern.exec(why.slice(0, SEARCHED_MAX))
+    if (found !== null) return readCause({ code, ...found.groups, ...parameters })
+  }
+  return { code: 'other' }
+}
+
+export const causeInFailure = (failure: Failure): Cause =>
+  causeIn({ ...failure, why: describeFailure(failure) })
+
+/** Returns the cause of each host from a refusal such as "no host can run web: a: is draining; b: is lost". */
+export function causesOfHosts(causes: unknown, why: string): Cause[] {
+  if (Array.isArray(causes)) return causes.map(readCause)
+  const hosts = [...why.matchAll(/[:;] ([\w-]+): ([^;]*)/g)]
+  return hosts.map(([, host = '', words]) => ({ ...causeIn({ why: words }), host }))
+}
+
+const MARKS = ['backupFault', 'copy', 'unprotected'] as const
+type Reported = Sent & { readonly [K in (typeof MARKS)[number]]?: Sent | undefined }
+
+/** Returns the report of a VM with a valid cause beside each reason that needs advice. Other reports are not copied. */
+export function withCauses<T extends Reported>(vm: T): T {
+  let report = withCause(vm)
+  for (const key of MARKS) {
+    const mark = vm[key] && withCause(vm[key])
+    if (mark !== vm[key]) report = { ...report, [key]: mark }
+  }
+  return report
+}
+
+function withCause<T extends Sent>(sent: T): T {
+  if (!sent.why && sent.cause === undefined) return sent
+  const cause = causeIn(sent)
+  return cause.code === 'other' && sent.cause === undefined ? sent : { ...sent, cause }
+}
