@@ -25,12 +25,14 @@ import {
   startOf,
 } from '../node/state/recorded-logs.ts'
 import { GENERATION, PEERS, randomCommand } from './random-commands.ts'
-import { released } from './released.ts'
+import { FIRST, released } from './released.ts'
 
 const [commit = '', seeds = '40', root = released(commit)] = process.argv.slice(2)
 const load = async <T>(file: string): Promise<T> => (await import(join(root, file))) as T
-const { MESH } = await load<Machines>('node/state/mesh-machine.ts')
-const { SITE } = await load<Machines>('node/state/site-machine.ts')
+const machineFile = (group: string): string =>
+  commit === FIRST ? 'node/agreement.ts' : `node/state/${group}-machine.ts`
+const { MESH } = await load<Machines>(machineFile('mesh'))
+const { SITE } = await load<Machines>(machineFile('site'))
 const { FEATURE_LEVEL } = await load<{ FEATURE_LEVEL: number }>('protocols/features.ts')
 const { runSeed } = await load<{ runSeed: typeof RunSeed }>('simulator/scenario.ts')
 const { scenarioNamed } = await load<{ scenarioNamed: typeof ScenarioNamed }>('simulator/scenarios.ts')
@@ -38,7 +40,10 @@ const { scenarioNamed } = await load<{ scenarioNamed: typeof ScenarioNamed }>('s
 /** Copies, because `watch` replaces the `apply` of the originals. */
 const machines: Machines = { MESH: { ...MESH }, SITE: { ...SITE } }
 /** How many of the seeds each scenario gets. They are few, because an integration test applies every entry. */
-const SHARES = { operators: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
+const SHARES =
+  commit === FIRST
+    ? { 'role/recover-from-minority': 0.025, restore: 0.025 }
+    : { split: 0.025, points: 0.025, failover: 0.05, volumes: 0.025, fleets: 0.025 }
 /** What a host may commit in place of its capacity; each makes one check of capacity refuse. */
 const SMALL_HOSTS = [
   { memoryMiB: 600 },
