@@ -18,14 +18,12 @@ import { ROLES } from './scenarios/roles.ts'
 import { scale } from './scenarios/scale.ts'
 import { sleep } from './scenarios/sleep.ts'
 import { addresses } from './scenarios/addresses.ts'
-import { volumes } from './scenarios/volumes.ts'
 
 export const SCENARIOS: readonly Scenario[] = [
   mesh,
   links,
   live,
   points,
-  volumes,
   failover,
   leases,
   leasesMonth,

@@ -1,4 +1,4 @@
-/** Volumes by the command line, with simulated peers. The scenario `volumes` adds faults at any moment. */
+/** Volumes by the command line, with simulated peers. The chain adds faults at any moment. */
 import test, { type ExecutionContext } from 'ava'
 import type { VolumeView } from '../../../../node/rpc/operations/volumes.ts'
 import { openVolumes, stamp, stampOn } from '../../../../simulator/checkers/volumes.ts'
