@@ -356,7 +356,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: OWNED_FACTS,
     name: 'versions of records, and labels of disks',
-    gates: 'fields `version` and `revision` of the record of a VM; command `host-report` of a site group',
+    gates:
+      'field `version` of VMs, `version`, `askedMs` and `membership` of `present-grant`, `renewed` of the members of fleets, `withdrawn` of a site; commands `disk-label` and `origin-withdraw` of a site group',
     until:
       "a recovery of a site's log can undo a stop, a `vm set` or an update that the VM's host has already applied",
   },

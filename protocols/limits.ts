@@ -397,6 +397,8 @@ export const DEVICE_TEXT_MAX = 200
 /** The most DNS servers of a NIC, which is as many as resolvers read. */
 export const NAME_SERVERS_MAX = 3
 export const SPEC_BYTES_MAX = 32 * 1024
+/** The counters in the version of a VM's record: enough for every key of a spec, in each of several recovered logs. */
+export const RECORD_COUNTERS_MAX = 256
 /**
  * The largest store of UEFI variables. The firmware for arm64 uses this much, of which a third is always blank. OVMF
  * has 528 KiB.

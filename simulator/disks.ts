@@ -17,6 +17,7 @@ import type {
   StoreAccess,
   Upkeep,
 } from '../node/drivers/disks.ts'
+import type { DiskLabel, DiskLabels } from '../protocols/disk-label.ts'
 import type { DiskState } from '../protocols/disk-state.ts'
 import { type Failure, GodwitError } from '../protocols/errors.ts'
 import type { ChunkId, ImageId, VmId } from '../protocols/ids.ts'
@@ -59,6 +60,7 @@ export type Disk = {
   readonly standsFor?: readonly string[]
   /** The id of the newest renewal of the VM's disks. */
   readonly renewal?: string | undefined
+  label?: DiskLabel | undefined
   /** The image of the disk's content at its last merge. The disk needs this image instead of `base`. */
   merged?: ImageId
   /** When a merge last looked at this disk. */
@@ -291,6 +293,19 @@ export class SimDisks implements Disks {
 
   renewalOf(vm: VmId): string | undefined {
     return this.#shelf.vms.get(vm)?.find(({ renewal }) => renewal)?.renewal
+  }
+
+  labelsOf(vm: VmId): DiskLabels {
+    return this.#shelf.vms.get(vm)?.map(({ label }) => label) ?? []
+  }
+
+  label(vm: VmId, labels: DiskLabels, done: Done<void>): void {
+    const disks = this.#shelf.vms.get(vm)?.slice()
+    this.#later(CHANGE_MS, done, () => {
+      if (disks === undefined) refuse({ code: 'NOT_FOUND', what: 'disk', name: vm })
+      if (this.#shelf.isFull) refuse({ code: 'DISK_FULL', path: FOLDER })
+      for (const [slot, disk] of disks.entries()) disk.label = labels[slot]
+    })
   }
 
   originOf(vm: VmId): string | undefined {

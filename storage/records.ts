@@ -7,8 +7,9 @@ import { codec, type Codec } from '../protocols/codec.ts'
 import { diskState } from '../protocols/disk-state.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../protocols/ids.ts'
-import { DISKS_MAX, NICS_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
+import { DISKS_MAX, NICS_MAX, PROPOSAL_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
 import { began, rest, wishes } from '../protocols/move/messages.ts'
+import { recordVersion } from '../protocols/record-version.ts'
 import {
   boolean,
   dictionary,
@@ -119,6 +120,12 @@ const grantShape = record(
      * (node/reconcile/wishes.ts).
      */
     wish: optional(record({ wanted: VM_RECORD.wanted, kill: boolean, atMs: integer(0, 2 ** 52) })),
+    /** The version of the record in the site's log. It is absent below level OWNED_FACTS. */
+    version: optional(recordVersion),
+    /** When an operator last asked for the wanted state. A fleet tells an operator's stop from its own by this time. */
+    askedMs: optional(integer(0, 2 ** 52)),
+    /** The VM's place in its fleet, as JSON (node/state/site-fleets.ts). */
+    membership: optional(text(2 * PROPOSAL_BYTES_MAX)),
   }),
 )
 export type Grant = Of<typeof grantShape>
@@ -147,6 +154,8 @@ const promiseShape = record({
    * guest's memory.
    */
   attempt: optional(integer(0, 2 ** 52)),
+  /** Whether this host gave the VM up by deleting it. A recovered log may have lost that deletion. */
+  isDeleted: optional(boolean),
 })
 export type HolderPromise = Of<typeof promiseShape>
 export const holderPromise = codec('promise', promiseShape)

@@ -40,6 +40,12 @@ const INNER_ROOMS = [
 
 /** The folders that only earlier releases need, each with the files that may import it. Tests may import them too. */
 const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
+  'node/state/released/': [
+    'node/cluster/agreement/repair-from-grants.ts',
+    'node/cluster/data-folder/recover.ts',
+    'node/reconcile/host-report.ts',
+    'node/state/site-commands/arrivals.ts',
+  ],
   'node/features/older-peers/': [
     'node/cli/failures.ts',
     'node/cli/waits/copy.ts',

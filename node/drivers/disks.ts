@@ -2,6 +2,7 @@
  * The part of a driver (driver.ts) that keeps the disks of this host's VMs, and the kept copies of VMs that have moved away. Each driver
  * chooses how it stores them. Every implementation passes test/contracts/disks.ts.
  */
+import type { DiskLabels } from '../../protocols/disk-label.ts'
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import { type Done, refuse } from '../../protocols/outcome.ts'
@@ -35,6 +36,10 @@ export type Disks<Handle = unknown> = {
    * (protocols/renewal.ts).
    */
   renewalOf(vm: VmId): string | undefined
+  /** Returns the label of each disk that the VM has here. A new or replaced disk has no label. */
+  labelsOf(vm: VmId): DiskLabels
+  /** Stores the labels of a VM's disks durably. The guest may be running. */
+  label(vm: VmId, labels: DiskLabels, done: Done<void>): void
   /**
    * Returns each disk's size, and the image from which it was made or replaced. Returns undefined if the VM has no
    * disks here.

@@ -235,6 +235,8 @@ function routedDisks(drivers: Drivers): Disks {
     captureKept: (name, done) => keeping(name).captureKept(name, done),
     originOf: (vm) => of(vm).originOf(vm),
     renewalOf: (vm) => of(vm).renewalOf(vm),
+    labelsOf: (vm) => of(vm).labelsOf(vm),
+    label: (vm, ...rest) => of(vm).label(vm, ...rest),
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),

@@ -17,6 +17,7 @@ import { POINT_RESOLVING } from './points/host/resolver.ts'
 import { POINT_SCHEDULE } from './points/host/schedule.ts'
 import { SNAPSHOT_OFFERS } from './points/host/following.ts'
 import { KEPT_POINTS } from './points/host/kept-points.ts'
+import { DISK_LABELLING } from './vms/disk-labelling.ts'
 import { VOLUME_CHORES } from './volumes/host-volumes.ts'
 import { DEVICE_RELEASE } from './vms/device-release.ts'
 import { WORK_COMPLETION } from './vms/work-completion.ts'
@@ -107,6 +108,7 @@ export const PEER_LOOPS: readonly Loop<Context>[] = [
   UNRECORDED_ARRIVALS,
   INTERRUPTED_JOBS,
   WORK_COMPLETION,
+  DISK_LABELLING,
   REMOVED_HOSTS,
   FLEET_TRACING,
 ]

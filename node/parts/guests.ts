@@ -3,6 +3,7 @@
  * from and to other hosts, and present them to a recovered group that lacks their records.
  */
 import { imagesOf } from '../../protocols/disk-state.ts'
+import { OWNED_FACTS } from '../../protocols/features.ts'
 import type { Border } from '../api/signers/border.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
@@ -11,6 +12,7 @@ import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Identity } from '../../storage/records.ts'
 import { Runner } from '../base/routine.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
+import { membershipIn } from '../state/site-fleets.ts'
 import type { Jobs } from '../toolkit/jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import { catchUp } from '../toolkit/logs.ts'
@@ -25,7 +27,7 @@ import { imagesOfCopy, type Reference } from '../features/images/store/reference
 import type { Budgets } from '../observation/budgets.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
-import { GrantPresentation, hasUnpresentedDisks } from '../reconcile/grant-presentation.ts'
+import { HostReport, isAheadOfLog } from '../reconcile/host-report.ts'
 import {
   deleteUnusedUserData,
   extractUserData,
@@ -89,7 +91,7 @@ export class Guests {
   readonly pairs: Pairs
   readonly volumes: HostVolumes
   readonly health: HealthWatcher
-  readonly presentation: GrantPresentation
+  readonly presentation: HostReport
   readonly #userData: UserDataDependencies
   readonly #identity: Identity
   readonly #ports: Ports
@@ -204,7 +206,7 @@ export class Guests {
         this.pairs.host.isWaiting(vm),
       changed: () => demands.changed(),
     })
-    this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
+    this.presentation = new HostReport({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
 
@@ -323,11 +325,21 @@ export class Guests {
       boot: this.#ports.boot,
       recordOf: (vm) => site.state.vms[vm],
       placedHere: () => this.#placedHere(),
-      position: () => ({ generation: site.generation, index: site.appliedIndex }),
+      position: ({ askedMs, id, version = [] }) => {
+        const position = { generation: site.generation, index: site.appliedIndex }
+        if (site.level < OWNED_FACTS) return position
+        const membership = membershipIn(site.state, id)
+        return {
+          ...position,
+          version,
+          ...(askedMs !== undefined && { askedMs }),
+          ...(membership && { membership: JSON.stringify(membership) }),
+        }
+      },
       endedUnder: (vm) => this.#endedUnder(vm),
       isRecoveryComplete: () => site.generation > 0 && silentIn(site.state).length === 0,
-      hasUnpresentedDisks: (grant) =>
-        hasUnpresentedDisks({ agreement, self, unconfirmedGrants: this.unconfirmedGrants }, grant),
+      isAheadOfLog: (grant) =>
+        isAheadOfLog({ agreement, self, unconfirmedGrants: this.unconfirmedGrants }, grant),
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),

@@ -198,7 +198,12 @@ export class Grants {
     const { vm, grant } = local
     const ops: Op[] = [{ kind: 'del', key: key('grant', vm) }]
     if (local.moveNote !== undefined) ops.push({ kind: 'del', key: key('move', vm) })
-    const promise: HolderPromise | undefined = grant && { vm, epoch: grant.epoch, disks: [] }
+    const promise: HolderPromise | undefined = grant && {
+      vm,
+      epoch: grant.epoch,
+      disks: [],
+      ...(grant.deleting && { isDeleted: true }),
+    }
     if (promise !== undefined)
       ops.push({ kind: 'put', key: key('promise', vm), value: holderPromise.encode(promise) })
     this.#ports.write(vm, ops, (outcome) => {

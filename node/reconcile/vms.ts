@@ -483,9 +483,9 @@ export class Vms {
   /** Takes a grant from the site's record without further proof: an operator is sure that the VM runs on no other host. */
   claim(record: SiteVm): void {
     const local = this.#local(record.id)
-    const grant = grantFrom(record, local, this.#deps.position())
+    const grant = grantFrom(record, local, this.#deps.position(record))
     this.#ports.events.record('vm-claimed', { vm: record.id, name: record.name })
-    if (grant !== undefined) this.#grants.save(local, grant)
+    if (grant !== undefined && !this.#isAheadOfLog(local)) this.#grants.save(local, grant)
   }
 
   /**
@@ -544,6 +544,10 @@ export class Vms {
     return compareEpochs(grant.epoch, record.epoch) < 0
   }
 
+  #isAheadOfLog({ grant }: LocalVm): boolean {
+    return grant !== undefined && this.#deps.isAheadOfLog?.(grant) === true
+  }
+
   #hasDisks(grant: Grant): boolean {
     const { disks } = this.#ports
     const { vm } = grant
@@ -581,8 +585,8 @@ export class Vms {
 
   #updateGrant(record: SiteVm): void {
     const local = this.#local(record.id)
-    const grant = grantFrom(record, local, this.#deps.position())
-    if (grant === undefined || (local.grant && this.#deps.hasUnpresentedDisks?.(local.grant))) return
+    const grant = grantFrom(record, local, this.#deps.position(record))
+    if (grant === undefined || this.#isAheadOfLog(local)) return
     const isHeld = local.grant !== undefined && compareEpochs(local.grant.epoch, grant.epoch) === 0
     if (isHeld || this.#deps.unproven('site', grant.epoch) === undefined) this.#grants.save(local, grant)
   }
@@ -594,6 +598,7 @@ export class Vms {
     const isGone = record.deleting && local.grant === undefined && local.machine === undefined
     if (isGone && hasGivenUp(local, epoch) && lookUpDisks(this.#ports.disks, id) === 'absent')
       this.#deps.proposeGone(id, epoch)
+    if (this.#isAheadOfLog(local)) return
     const wish = openWish(local.grant, record)
     if (wish !== undefined) return this.#deps.proposeWish(id, wish)
     // Once the record says `stopped`, the local flag is not needed. When the record changes to `running` again, an

@@ -3,6 +3,7 @@
  * host's grant. It has the rules by which a grant follows the site's log, and makes the input of plan.ts. The functions
  * are pure.
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -26,6 +27,8 @@ import { because, type Reason } from '../../protocols/causes.ts'
 /** The options of a snapshot. A snapshot with an `id` is made only once. A snapshot without `keepMs` never expires. */
 export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
 
+type RecordPosition = LogPosition & Pick<Grant, 'askedMs' | 'membership' | 'version'>
+
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
   readonly self: PeerId
@@ -35,14 +38,14 @@ export type Dependencies = {
   recordOf(vm: VmId): SiteVm | undefined
   /** Returns the records of the VMs that the site's group places on this host. */
   placedHere(): SiteVm[]
-  /** Returns how far this host has applied the site's log. */
-  position(): LogPosition
+  /** Returns how far this host has applied the site's log, with what a grant notes of the VM at that position. */
+  position(record: SiteVm): RecordPosition
   /** Returns the epoch under which a VM is at home in another site, or was deleted by another host. */
   endedUnder(vm: VmId): Epoch | undefined
   /** Whether the site's log was recovered, and all hosts have presented their grants to it. */
   isRecoveryComplete?(): boolean
-  /** Whether the grant has a change of disks that a recovered log has yet to learn. */
-  hasUnpresentedDisks?(grant: Grant): boolean
+  /** Whether the grant has changes that a recovered log has yet to learn. */
+  isAheadOfLog?(grant: Grant): boolean
   /**
    * Returns why no VM may be started or stopped: the data folder is not this peer's, or it was replaced and this peer
    * has not heard from its groups yet.
@@ -113,7 +116,7 @@ export type Dependencies = {
 const DEPENDENCY_MS = 300_000
 
 /** Returns the grant that follows from the record of a VM placed here, or undefined if this host's grant is up to date. */
-export function grantFrom(record: SiteVm, local: LocalVm, at: LogPosition): Grant | undefined {
+export function grantFrom(record: SiteVm, local: LocalVm, at: RecordPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
   const agreed: Grant = { ...newGrant(record.id, record), boot: held?.boot ?? '', ...at }
@@ -145,6 +148,8 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   a.disks.length === b.disks.length &&
   a.deleting === b.deleting &&
   a.wish?.atMs === b.wish?.atMs &&
+  a.membership === b.membership &&
+  isDeepStrictEqual(a.version, b.version) &&
   isSameRecord(a, b)
 
 /** Returns the VM's desired state, as the input of plan.ts. */

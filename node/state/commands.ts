@@ -22,8 +22,11 @@ import type { Proposer } from './proposers.ts'
 import { answeredAt } from './refusals.ts'
 import type { SiteState } from './site.ts'
 
-/** The group's feature level and replicated time at the log entry that is being applied. */
-export type At = { readonly level: number; readonly nowMs: number }
+/**
+ * The group's feature level and replicated time at the log entry that is being applied. `isUncommitted` is set when a
+ * recovery applies an entry that is not known to be committed.
+ */
+export type At = { readonly level: number; readonly nowMs: number; readonly isUncommitted?: boolean }
 
 type Row<State, F extends Fields, Answer> = {
   readonly fields: F
@@ -81,7 +84,13 @@ export type TableMachine<State, Command extends Kinded, Answer = unknown> = Omit
   'apply'
 > & {
   readonly rows: Readonly<Record<Command['kind'], AnyRow<State, Answer>>>
-  readonly apply: (state: State, command: Command, level?: number, nowMs?: number) => Outcome<Answer>
+  readonly apply: (
+    state: State,
+    command: Command,
+    level?: number,
+    nowMs?: number,
+    isUncommitted?: boolean,
+  ) => Outcome<Answer>
 }
 
 export function machineOf<State, Command extends Kinded, Answer>(
@@ -91,8 +100,11 @@ export function machineOf<State, Command extends Kinded, Answer>(
   return {
     ...base,
     command: codec(name, commandShape<Command>(base.rows), COMMAND_BYTES_MAX),
-    apply: (state, { kind, ...fields }, level = FEATURE_LEVEL, nowMs = 0) =>
-      answeredAt(base.rows[kind as Command['kind']].apply(state, fields as never, { level, nowMs }), level),
+    apply: (state, { kind, ...fields }, level = FEATURE_LEVEL, nowMs = 0, isUncommitted = false) =>
+      answeredAt(
+        base.rows[kind as Command['kind']].apply(state, fields as never, { level, nowMs, isUncommitted }),
+        level,
+      ),
   }
 }
 
@@ -125,7 +137,7 @@ export const endingNothing = <State, Command extends Kinded>(
   ...machine,
   apply: (state, command, level, nowMs) =>
     rowFor(machine, command).uncommitted === 'applied'
-      ? machine.apply(state, command, level, nowMs)
+      ? machine.apply(state, command, level, nowMs, true)
       : failed({
           code: 'PROPOSAL_DROPPED',
           group: machine.state.name,

@@ -4,7 +4,7 @@
  * since.
  */
 import { diskState } from '../../protocols/disk-state.ts'
-import { TRANSITIONS } from '../../protocols/features.ts'
+import { OWNED_FACTS, TRANSITIONS } from '../../protocols/features.ts'
 import { diskRevision, type FleetReport, fleetReport, revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name, type VmId, vmId } from '../../protocols/ids.ts'
 import {
@@ -28,6 +28,7 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { derived } from './mesh-index.ts'
 
 const digest = text(64, 0)
 const json = text(2 * SPEC_BYTES_MAX)
@@ -81,8 +82,14 @@ export const member = record({
     TRANSITIONS,
     optional(record({ isRestore: boolean, was: optional(json), revision: optional(diskRevision) })),
   ),
+  /** The id of the VM's last renewal. The labels of its system disks must name that renewal (disk-labels.ts). */
+  renewed: since(OWNED_FACTS, optional(text(26, 0))),
 })
 export type Member = Of<typeof member>
+
+/** A VM's place in a fleet. The VM's grant has a copy, from which a recovered log learns of an update that it has lost. */
+export const membership = record({ fleet: name, member })
+export type Membership = Of<typeof membership>
 
 export const head = record({
   /**
@@ -129,6 +136,26 @@ export const fleetOfVm = ({ fleets = {} }: WithFleets, id: VmId): SiteFleet | un
   Object.values(fleets).find(({ members }) =>
     members.some(({ phase, vm }) => vm === id && phase !== 'released'),
   )
+
+/** Returns the fleet's members, with this member in the place of its index. */
+export const withMember = ({ members }: SiteFleet, next: Member | undefined): Member[] =>
+  members
+    .filter(({ index }) => index !== next?.index)
+    .concat(next ?? [])
+    .sort((a, b) => a.index - b.index)
+
+/** Returns a VM's place in its fleet. `failingMs` is left out, because it is not worth a write of the grant. */
+export function membershipIn(site: WithFleets, id: VmId): Membership | undefined {
+  const fleet = fleetOfVm(site, id)
+  const found = fleet?.members.find(({ vm }) => vm === id)
+  if (fleet === undefined || found === undefined) return undefined
+  const { failingMs: _, ...lasting } = found
+  return { fleet: fleet.name, member: member(lasting, 'member') }
+}
+
+export const membershipOf = derived((grant: { readonly membership?: string }) =>
+  grant.membership === undefined ? undefined : (JSON.parse(grant.membership) as Membership),
+)
 
 export const fleetReports = ({ fleets = {} }: WithFleets): FleetReport[] =>
   Object.values(fleets).flatMap((each) => each.head.report ?? [])

@@ -4,6 +4,7 @@
  * site-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
+import { recordVersion } from '../../protocols/record-version.ts'
 import { invitations } from './signers.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
 import {
@@ -13,13 +14,13 @@ import {
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
   NETWORKS,
+  OWNED_FACTS,
   PAIRS,
   PLACEMENT,
   PLANS,
   POINTS,
   RUNTIMES,
   SITE_RIGHTS,
-  OWNED_FACTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -157,6 +158,8 @@ const vmShape = record(
     pair: since(PAIRS, optional(pair)),
     /** The devices that were removed from the VM's spec, but that its guest may still have. */
     releasing: since(RUNTIMES, optional(list(name, HOST_DEVICES_MAX))),
+    /** The version of the record, absent until its first change. Only vm-changes.ts changes a record. */
+    version: since(OWNED_FACTS, optional(recordVersion)),
   }),
 )
 export const reservationFields = {

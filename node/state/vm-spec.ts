@@ -45,13 +45,6 @@ export function agreedSpec(vm: Stored): Agreed {
   return agreed
 }
 
-/** Returns the spec of `vm` with the disks of `source`, or unchanged if the result would be too long to store. */
-export function withDisksOf(source: Stored, vm: Stored): string {
-  const { disks, removedDisks } = JSON.parse(source.spec) as Record<string, unknown>
-  const spec = JSON.stringify({ ...agreedSpec(vm), disks, removedDisks })
-  return Buffer.byteLength(spec) > SPEC_BYTES_MAX ? vm.spec : spec
-}
-
 export const specText: Shape<string> = (value, at) => {
   const checked = text(SPEC_BYTES_MAX)(value, at)
   let fields: unknown

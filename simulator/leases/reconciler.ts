@@ -87,7 +87,7 @@ export class Reconciler {
     })
   }
 
-  /** Presents this machine's grant to a recovered log, as node/reconcile/grant-presentation.ts does. */
+  /** Presents this machine's grant to a recovered log, as node/reconcile/host-report.ts does. */
   #present(): void {
     const { grant, id: host, promised } = this.#machine
     const { record, view } = this.#peer

@@ -359,6 +359,21 @@ function mergeCases(name: string, opened: (t: ExecutionContext) => Promise<Host>
     t.deepEqual(disks.neededImages(vm), [image])
   })
 
+  test(`${name} keeps a label through a merge and a restart, and drops it with its disk`, async (t) => {
+    let host = await written(t)
+    const labels = [{ fleet: 'till', revision: 3, renewal: '' }]
+    t.deepEqual(host.opened.disks.labelsOf(vm), [undefined])
+    await host.value<void>((its, done) => its.label(vm, labels, done))
+    t.is(await host.merge([vm]), 1)
+    host = new Host(await host.opened.reopen())
+    t.deepEqual(host.opened.disks.labelsOf(vm), labels)
+    const [{ image }] = (await host.capture()) as [CapturedDisk]
+    await host.value<void>((its, done) =>
+      its.change(vm, [{ slot: 0, image, bytes: MERGED_DISK_BYTES }], done),
+    )
+    t.deepEqual(host.opened.disks.labelsOf(vm), [undefined])
+  })
+
   test(`${name} outgrows both the image of a replaced disk and the one that it stands for`, async (t) => {
     const host = await opened(t)
     const { disks, image } = host.opened

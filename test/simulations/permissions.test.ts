@@ -333,6 +333,7 @@ const SITE_LIES: {
   'vm-spec': [{ vm: web, name: 'web', spec }, false],
   'vm-delete': [{ vm: web }, false],
   'vm-withhold': [{ vm: web }, true],
+  'disk-label': [{ vm: web, epoch, expected: '', renewal: '', revision: 1 }, true],
   'vm-release': [{ vm: web, devices: [] }, true],
   'queue-settle': [{ id: ULID }, true],
   'vm-gone': [{ vm: web, epoch }, true],

@@ -14,7 +14,6 @@
 import type { Dice } from '../../../protocols/clock.ts'
 import { nextGeneration, printGeneration } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { TRANSITIONS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Envelope, envelopeCodec } from '../../../protocols/raft/envelope.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -37,7 +36,7 @@ import {
 import { type Identity, replacedIn } from '../../../storage/records.ts'
 import type { SnapshotFile } from '../../../storage/snapshot-file.ts'
 import type { Op } from '../../../storage/store.ts'
-import { voidTrials } from '../../state/fleet-vms.ts'
+import { voidTrials } from '../../state/released/unversioned-records.ts'
 import { MESH } from '../../state/mesh-machine.ts'
 import { SITE } from '../../state/site-machine.ts'
 import { type MeshState, peersOfSite, revokeOpenTokens, siteOfGroup } from '../../state/mesh.ts'
@@ -226,7 +225,7 @@ function firstLogAfter(
     revokeOpenTokens(state)
     // This site's limits are lifted, because a site that takes over the mesh must be able to vote.
     setLimits(state, site, undefined)
-  } else if (envelope.level >= TRANSITIONS) voidTrials(state)
+  } else voidTrials(state, envelope.level)
   const owner = { member, generation }
   return { owner, first: firstLogOf(owner, log.term + 1, machineOf(group), envelope) }
 }

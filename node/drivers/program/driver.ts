@@ -8,6 +8,7 @@
 import { setMaxListeners } from 'node:events'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withDone } from '../common/waits.ts'
 import type { Disks } from '../disks.ts'
@@ -210,6 +211,8 @@ const NO_DISKS: Omit<Disks, 'remove'> = {
   stateOf: () => undefined,
   originOf: () => undefined,
   renewalOf: () => undefined,
+  labelsOf: () => [],
+  label: (_vm, _labels, done) => done(ok(undefined)),
   variables: nothing,
   unstage: nothing,
   dropKeptCopy: nothing,

@@ -8,6 +8,7 @@ import { FLEET_COUNT_MAX, FLEETS_MAX } from '../../../protocols/limits.ts'
 import { must, refuse } from '../../../protocols/outcome.ts'
 import { type Branch, poll, type Routine, spawn, suspend, waitFor } from '../../base/routine.ts'
 import { tryAgent, tryChecks } from '../../drivers/guest-access/checks.ts'
+import { systemLabelOf } from '../../state/disk-labels.ts'
 import { memory } from '../../toolkit/feature.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { isSmallVm } from '../../vm/runtimes.ts'
@@ -70,7 +71,9 @@ export const FLEET_HOST_WORK = {
     const saved = points.holdings.of(id).find(({ point }) => point.id === renewal)?.point.disks
     const isRenewed = renewal === undefined || ports.drivers.disks.renewalOf(id) === renewal
     const unfetched = vms.unfetchedRenewal(id)
+    const label = systemLabelOf(ports.drivers.disks, id)
     const answer = (why?: string) => ({
+      ...(label && { label }),
       ...(unfetched && { unfetched }),
       ...(saved && { saved }),
       ...(renewal && isRenewed && { renewed: renewal }),

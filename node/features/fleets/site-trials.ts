@@ -6,6 +6,7 @@ import type { VmId } from '../../../protocols/ids.ts'
 import { attempt, type Routine } from '../../base/routine.ts'
 import { TRY_MS } from '../../drivers/guest-access/checks.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { isUnexpected } from '../../state/disk-labels.ts'
 import type { Member } from '../../state/site-fleets.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { ask } from '../../toolkit/ask.ts'
@@ -70,7 +71,8 @@ export class Trials {
     const checks = member.has.checks.filter((check) => check !== MESH)
     const params = { name: vm.id, checks, ...(vm.renewal && { renewal: vm.renewal.id }) }
     const reply = yield* attempt(ask(context, vm.host, 'fleet.check', params, { timeoutMs: 3 * TRY_MS }))
-    if (!reply.ok) return {}
+    // A result says nothing about the revision if the disks are labelled as others.
+    if (!reply.ok || isUnexpected(reply.value.label, vm, member)) return {}
     const { why, ...facts } = reply.value
     if (!isToRun(placed)) return facts
     if (why !== '' || member.phase !== 'checking' || !member.has.checks.includes(MESH)) return reply.value

@@ -17,6 +17,7 @@ import type { Clock } from '../../../protocols/clock.ts'
 import { type DiskImage, type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { compareEpochs, compareHomes, type Epoch, nextPlacement } from '../../../protocols/epoch.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
+import { OWNED_FACTS } from '../../../protocols/features.ts'
 import type { ImageId, PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Point } from '../../../protocols/points.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
@@ -25,6 +26,7 @@ import type { Store } from '../../../storage/store.ts'
 import { attempt, type Routine, waitFor } from '../../base/routine.ts'
 import type { Agreement } from '../../cluster/agreement/agreement.ts'
 import { backoffMs } from '../../base/tasks.ts'
+import { lookUpDisks } from '../../drivers/disks.ts'
 import type { Drivers } from '../../drivers/drivers.ts'
 import type { Events } from '../../base/events/event-log.ts'
 import { proposeSite } from '../../toolkit/logs.ts'
@@ -215,7 +217,12 @@ export class HostVolumes {
       // The VM's host may have written more than the standby has, so the standby is the source only while the host is
       // unreachable.
       const isSource = host === self || (record.standby === self && !this.#ports.reaches(host ?? ''))
-      const found = isSource && point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1]
+      // A deletion that the log has lost has left the volume on the shelf.
+      const shelved = this.#hasDeleted(lostWith)
+        ? this.#shelf.all().findLast(({ volume }) => volume.name === name)
+        : undefined
+      const found =
+        isSource && (shelved?.volume.content ?? point?.disks[volumeDisk(specOf(point), name)?.slot ?? -1])
       return found ? [[name, () => this.#release(lostWith, record, found)]] : []
     }
     if (content === undefined) return []
@@ -293,7 +300,7 @@ export class HostVolumes {
     const isUnstored = disks
       .keptCopies()
       .some((each) => each.vm === vm && kept.every(({ copy }) => copy !== each.name))
-    if (isUnstored || vms.grantOf(vm) !== undefined || disks.has(vm)) return undefined
+    if (isUnstored || vms.grantOf(vm) !== undefined || lookUpDisks(disks, vm) !== 'absent') return undefined
     return kept.findLast(({ point }) => compareEpochs(nextPlacement(point.epoch, epoch[2]), epoch) === 0)
       ?.point
   }
@@ -391,8 +398,19 @@ export class HostVolumes {
     }
     const holder = holderOf(agreement.site.state, name)
     return holder
-      ? holder.host === self && isLeaving(holder, name)
+      ? holder.host === self &&
+          (isLeaving(holder, name) || this.#hasDeleted({ vm: holder.id, epoch: holder.epoch }))
       : !!record?.lostWith && [record.host, record.standby].includes(self)
+  }
+
+  /** Whether this host has deleted the VM, which it reports to a log that has lost the deletion. */
+  #hasDeleted({ epoch, vm }: Holder): boolean {
+    const { agreement, vms } = this.#ports
+    return (
+      agreement.site.level >= OWNED_FACTS &&
+      vms.promiseOf(vm)?.isDeleted === true &&
+      vms.hasGivenUp(vm, epoch)
+    )
   }
 
   *#clear(item: Shelved): Routine {

@@ -105,6 +105,7 @@ export const FLEET_SITE_QUESTIONS = {
       renewed: z.string().max(26).optional(),
       unfetched: z.string().max(26).optional(),
       saved: disks.optional(),
+      label: z.object({ revision: z.int(), renewal: z.string().max(26) }).optional(),
     }),
     askers: 'site',
   },

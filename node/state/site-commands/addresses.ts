@@ -13,6 +13,7 @@ import { siteRow } from '../commands.ts'
 import { poolFields, release } from '../networks.ts'
 import { OPERATOR, VOTER } from '../proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { busy, noVm } from './checks.ts'
 
 const OF_LEADER = { level: NETWORKS, by: VOTER, uncommitted: 'dropped' } as const
@@ -82,11 +83,11 @@ export const ADDRESS_COMMANDS = {
     level: NETWORKS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ vms }, { vm: id, addresses }) {
-      const vm = vms[id]
+    apply(state, { vm: id, addresses }, at) {
+      const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
       if (vm.move !== undefined) return busy(vm)
-      vm.addresses = addresses
+      changeRecord(state, vm, { addresses }, at)
       return ok(vm.epoch)
     },
   }),

@@ -1,19 +1,24 @@
 /** Commands by which a VM that exists enters the site's log: from another site, or from its host's grant after a recovery. */
-import { compareEpochs, epoch, nextHome } from '../../../protocols/epoch.ts'
-import { MOVES_ACROSS_RECOVERIES, PAIRS, TRANSITIONS } from '../../../protocols/features.ts'
+import { compareEpochs, compareHomes, epoch, nextHome } from '../../../protocols/epoch.ts'
+import { MOVES_ACROSS_RECOVERIES, OWNED_FACTS, PAIRS } from '../../../protocols/features.ts'
 import { name, peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { origin } from '../../../protocols/points.ts'
+import { partsAhead, recordVersion } from '../../../protocols/record-version.ts'
 import { boolean, optional, since } from '../../../protocols/shape.ts'
-import { withVmRecord } from '../../../protocols/vm-record.ts'
+import { VM_RECORD, withVmRecord } from '../../../protocols/vm-record.ts'
 import { noRoom } from '../capacity.ts'
-import { siteRow } from '../commands.ts'
+import { type At, siteRow } from '../commands.ts'
+import type { WholeRecord } from '../merge-record.ts'
 import { itself, VOTER } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
-import { generation, generationOf, isUnheard } from '../recovery.ts'
-import { deletedUnder, reservationFields, type SiteState } from '../site.ts'
-import { disks, specText as spec, wanted, withDisksOf } from '../vm-spec.ts'
-import { full, nameTaken } from './checks.ts'
+import { generation, generationOf } from '../recovery.ts'
+import { takesDisksFrom, withDisksOf } from '../released/unversioned-records.ts'
+import { fleetAt, type Membership, membership, membershipIn, withMember } from '../site-fleets.ts'
+import { agreedMs, deletedUnder, reservationFields, type SiteState, type SiteVm } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
+import { disks, specText as spec, wanted } from '../vm-spec.ts'
+import { full, hasEpoch, nameTaken } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
 import { whyNotBrought } from '../volumes.ts'
 
@@ -94,8 +99,8 @@ export const ARRIVALS = {
   }),
 
   /**
-   * Presents, after a recovery, a grant that a host holds and that this log may have lost (recovery.ts). The highest
-   * epoch wins.
+   * Presents a grant that this log may have lost in a recovery (recovery.ts). The highest epoch wins. A record with a
+   * `version` was merged with the log's record by its host (merge-record.ts), and also replaces a record of the same epoch.
    */
   'present-grant': siteRow(
     withVmRecord({
@@ -108,28 +113,75 @@ export const ARRIVALS = {
       epoch,
       wanted,
       deleting: boolean,
+      version: since(OWNED_FACTS, optional(recordVersion)),
+      askedMs: since(OWNED_FACTS, optional(agreedMs)),
+      membership: since(OWNED_FACTS, optional(membership)),
     }),
   )({
     by: itself('host'),
     uncommitted: 'applied',
-    apply(state, { generation: presentedIn, vm: id, ...vm }, { level }) {
+    apply(state, { generation: presentedIn, vm: id, ...vm }, at) {
       const known = state.vms[id]
       if (presentedIn !== generationOf(state)) return ok(known?.epoch ?? vm.epoch)
       // A log that was never recovered has lost nothing, so its records win over any grant from a rival generation that
       // lost to it.
-      const isComplete = generationOf(state) === 0 && level >= MOVES_ACROSS_RECOVERIES
-      // A change of disks keeps the epoch, and the recovered log may have lost it. So the host's list of disks replaces the log's.
+      const isComplete = generationOf(state) === 0 && at.level >= MOVES_ACROSS_RECOVERIES
       const isOwn = known?.host === vm.host && compareEpochs(known.epoch, vm.epoch) === 0
-      if (isOwn && level >= TRANSITIONS && isUnheard(state, vm.host)) known.spec = withDisksOf(vm, known)
+      if (vm.version !== undefined) {
+        if (known !== undefined && isMergedWithOlder(vm, known))
+          return failed({ code: 'STALE', what: known.name, expected: 'unchanged', found: 'changed' })
+        if (isOwn) storeMerged(state, id, vm, at)
+      } else if (isOwn && takesDisksFrom(state, at.level, vm.host))
+        changeRecord(state, known, { spec: withDisksOf(vm, known) }, at)
       // A tombstone counts too: the grant may have been presented before the host deleted the VM, and be applied
       // afterwards.
       for (const held of [deletedUnder(state, id), known?.epoch])
         if (held !== undefined && (isComplete || compareEpochs(held, vm.epoch) >= 0)) return ok(held)
-      const deleting = vm.deleting || known?.deleting === true
-      state.vms[id] = { id, ...vm, name: freeName(state, id, vm.name), kill: false, deleting }
+      storeMerged(state, id, vm, at)
       return ok(vm.epoch)
     },
   }),
+}
+
+/** Whether the log's record has changed since the host merged it. The host then has to merge again. */
+const isMergedWithOlder = (vm: WholeRecord, known: SiteVm): boolean =>
+  compareHomes(known.epoch, vm.epoch) === 0 &&
+  compareEpochs(known.epoch, vm.epoch) <= 0 &&
+  partsAhead(known.version, vm.version).size > 0
+
+/** Stores the record that a host has presented. A move or a pair lasts only if the VM's epoch stays the same. */
+export function storeMerged(
+  state: SiteState,
+  id: VmId,
+  presented: WholeRecord & Pick<SiteVm, 'disks' | 'host'>,
+  at: At,
+): void {
+  const known = state.vms[id]
+  const { membership: place, ...held } = presented
+  const vm = {
+    ...held,
+    name: freeName(state, id, held.name),
+    deleting: held.deleting || known?.deleting === true,
+  }
+  if (known !== undefined && hasEpoch(known, vm.epoch)) {
+    const cleared = Object.fromEntries(Object.keys(VM_RECORD).map((key) => [key, undefined]))
+    changeRecord(state, known, { ...cleared, ...vm, version: vm.version }, at)
+  } else state.vms[id] = { id, ...vm, kill: false }
+  const before = membershipIn(state, id)
+  if (place?.member.vm === id) storeMembership(state, place)
+  else if (before && vm.version)
+    storeMembership(state, { ...before, member: { ...before.member, phase: 'released' } })
+}
+
+function storeMembership(state: SiteState, place: Membership): void {
+  // The VM stays outside of a fleet that the log has lost, or that has given its place to another VM.
+  const fleet = fleetAt(state, place.fleet)
+  const other = fleet.members.find(
+    ({ index, vm: its }) => index === place.member.index && its !== place.member.vm,
+  )
+  if (other !== undefined && state.vms[other.vm] !== undefined) return
+  fleet.members = withMember(fleet, place.member)
+  fleet.version++
 }
 
 /**

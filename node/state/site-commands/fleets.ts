@@ -2,20 +2,24 @@
  * The commands for a site's fleets (../site-fleets.ts). A VM and its member record in the fleet change in the same
  * entry.
  */
-import { FLEETS, LAST_COPIES } from '../../../protocols/features.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { epoch } from '../../../protocols/epoch.ts'
+import { FLEETS, LAST_COPIES, OWNED_FACTS } from '../../../protocols/features.ts'
+import { revisionNumber } from '../../../protocols/fleets.ts'
 import { name, vmId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { renewal } from '../../../protocols/renewal.ts'
-import { boolean, type Of, optional, record } from '../../../protocols/shape.ts'
+import { boolean, type Of, optional, record, text } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
 import { type At, siteRow } from '../commands.ts'
 import { missingDependency } from '../dependencies.ts'
-import { VOTER } from '../proposers.ts'
-import { fleetAt, fleetVersion, head, member } from '../site-fleets.ts'
+import { HOST, VOTER } from '../proposers.ts'
+import { fleetAt, fleetOfVm, fleetVersion, head, member, membershipIn, withMember } from '../site-fleets.ts'
 import { agreedMs, type SiteState, type SiteVm } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { specText, wanted } from '../vm-spec.ts'
-import { busy, noVm } from './checks.ts'
+import { busy, hasEpoch, noVm } from './checks.ts'
 import { overQuota } from '../quotas.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyNotHeld } from '../volumes.ts'
@@ -50,18 +54,60 @@ export const FLEET_ENTRIES = {
       const fleet = fleetAt(state, step.name)
       const isFull = fleet.version === 0 && Object.keys(state.fleets ?? {}).length >= FLEETS_MAX
       if (fleet.version !== step.version || isFull) return stale(step.name)
+      const vm = state.vms[step.member?.vm ?? step.change?.id ?? '']
+      const before = vm && membershipIn(state, vm.id)
       const changed = step.change && changeVm(state, step.change, at)
       if (changed?.ok === false) return changed
       const last = fleet.members.find(({ index }) => index === step.member?.index)
       if (last?.phase !== step.member?.phase || last?.has.digest !== step.member?.has.digest)
         delete step.member?.failingMs
-      const others = fleet.members.filter(({ index }) => index !== step.member?.index)
       ;(state.fleets ??= {})[step.name] = {
         name: step.name,
         version: step.version + 1,
         head: step.head ?? fleet.head,
-        members: others.concat(step.member ?? []).sort((a, b) => a.index - b.index),
+        members: withMember(fleet, step.member),
       }
+      if (vm === undefined || at.level < OWNED_FACTS) return ok(undefined)
+      const own = fleetAt(state, step.name).members.find((each) => each.vm === vm.id)
+      if (own !== undefined && vm.renewal !== undefined) own.renewed = vm.renewal.id
+      changeRecord(
+        state,
+        vm,
+        { hasNewMembership: !isDeepStrictEqual(before, membershipIn(state, vm.id)) },
+        at,
+      )
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * The VM's host reports the label of system disks that are not those of the renewal `expected`. The site's leader then
+   * compares that label with the revision that it wants.
+   */
+  'disk-label': siteRow({
+    vm: vmId,
+    epoch,
+    expected: text(26, 0),
+    renewal: text(26, 0),
+    revision: revisionNumber,
+  })({
+    level: OWNED_FACTS,
+    by: HOST,
+    uncommitted: 'dropped',
+    apply(state, report, at) {
+      const vm = state.vms[report.vm]
+      const fleet = fleetOfVm(state, report.vm)
+      const own = fleet?.members.find((each) => each.vm === report.vm)
+      if (!vm || !fleet || own?.renewed !== report.expected || !hasEpoch(vm, report.epoch))
+        return stale(vm?.name ?? report.vm)
+      fleet.version++
+      own.renewed = report.renewal
+      own.replaced = {
+        isRestore: false,
+        was: vm.spec,
+        revision: { number: report.revision, userDataDigest: '' },
+      }
+      changeRecord(state, vm, { hasNewMembership: true }, at)
       return ok(undefined)
     },
   }),
@@ -79,11 +125,7 @@ export const FLEET_ENTRIES = {
   }),
 }
 
-function changeVm(
-  state: SiteState,
-  { id, seen, spec, ...next }: VmChange,
-  { level, nowMs }: At,
-): Outcome<undefined> {
+function changeVm(state: SiteState, { id, seen, spec, ...next }: VmChange, at: At): Outcome<undefined> {
   const vm = state.vms[id]
   if (vm === undefined || vm.deleting) return noVm(id)
   if (vm.move !== undefined) return busy(vm)
@@ -92,15 +134,17 @@ function changeVm(
   if (spec !== undefined) {
     const missing = missingDependency(state, { spec }, vm)
     if (missing !== undefined) return noVm(missing)
-    const refused = whyNotHeld(state, id, { spec }) ?? whyNoFit(state, { ...vm, spec }, level)
+    const refused = whyNotHeld(state, id, { spec }) ?? whyNoFit(state, { ...vm, spec }, at.level)
     if (refused !== undefined) return failed(refused)
     keepDevices(state, vm, { spec })
-    vm.spec = spec
   }
-  if (next.wanted !== undefined)
-    Object.assign(vm, { wanted: next.wanted, kill: next.kill ?? false, wantedMs: nowMs })
-  if (next.renewal === undefined) delete vm.renewal
-  else vm.renewal = next.renewal
+  if (next.wanted !== undefined) Object.assign(vm, { kill: next.kill ?? false, wantedMs: at.nowMs })
+  changeRecord(
+    state,
+    vm,
+    { spec: spec ?? vm.spec, renewal: next.renewal, ...(next.wanted && { wanted: next.wanted }) },
+    at,
+  )
   return ok(undefined)
 }
 

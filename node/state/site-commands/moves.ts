@@ -31,6 +31,7 @@ import { isRemoved } from '../mesh.ts'
 import { begun, generationOf, isUncertain, isUnheard } from '../recovery.ts'
 import { reasonAt } from '../refusals.ts'
 import type { SiteVm } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
@@ -84,14 +85,14 @@ export const MOVES = {
   'vm-take': siteRow({ m: ulid, vm: vmId, host: peerId, disks, offered })({
     by: itself('host'),
     uncommitted: 'dropped',
-    apply(state, { m, host, ...command }, { level }) {
+    apply(state, { m, host, ...command }, at) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return noVm(command.vm)
       if (vm.ended?.m === m && vm.ended.how === 'taken' && vm.host === host) return ok(vm.epoch)
       if (vm.move?.m !== m || vm.move.host !== host) return notMoving(vm, m)
       const stale = staleOffer(state, { ...vm.move, name: vm.name }, command)
       if (stale !== undefined) return failed(stale)
-      noteDeparture(state, vm, level)
+      noteDeparture(state, vm, at.level)
       // If the VM moves to its standby, the two hosts swap roles. The pair's record is then of an earlier epoch, and
       // only names the next standby.
       if (vm.pair?.standby === host) vm.pair.standby = vm.host
@@ -100,7 +101,7 @@ export const MOVES = {
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.disks = command.disks
       delete vm.origin
-      vm.spec = vm.move.spec ?? vm.spec
+      changeRecord(state, vm, { spec: vm.move.spec ?? vm.spec }, at)
       endMove(vm, 'taken', '')
       return ok(vm.epoch)
     },

@@ -11,6 +11,7 @@ import { siteRow } from '../commands.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
 import { generationOf } from '../recovery.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
@@ -25,7 +26,7 @@ export const POINT_COMMANDS = {
     level: POINTS,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, command, { level }) {
+    apply(state, command, at) {
       const { [command.vm]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(command.vm)
       if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
@@ -34,14 +35,13 @@ export const POINT_COMMANDS = {
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       const refused =
         whyNotKept(vm, command) ??
-        overQuota(state, { ...vm, ...command }, level) ??
+        overQuota(state, { ...vm, ...command }, at.level) ??
         noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
       if (refused !== undefined) return failed(refused)
       vm.origin = { ...command.origin, replaced: { epoch: vm.epoch, spec: vm.spec } }
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
-      vm.spec = command.spec
       vm.disks = command.disks
-      delete vm.renewal
+      changeRecord(state, vm, { spec: command.spec, renewal: undefined }, at)
       return ok(vm.epoch)
     },
   }),
@@ -55,7 +55,7 @@ export const POINT_COMMANDS = {
     level: POINTS,
     by: itself('host'),
     uncommitted: 'dropped',
-    apply(state, command, { level }) {
+    apply(state, command, at) {
       const { [command.vm]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(command.vm)
       if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
@@ -64,7 +64,7 @@ export const POINT_COMMANDS = {
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       const refused =
         noRoom({ ...state, vms }, command.host, { ...command, name: vm.name }) ??
-        brokenAtHost(state, command.host, vm, 'failover', level)
+        brokenAtHost(state, command.host, vm, 'failover', at.level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
       delete vm.move
@@ -73,9 +73,8 @@ export const POINT_COMMANDS = {
       delete vm.releasing
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.origin = command.origin
-      vm.spec = command.spec
       vm.disks = command.disks
-      delete vm.renewal
+      changeRecord(state, vm, { spec: command.spec, renewal: undefined }, at)
       return ok(vm.epoch)
     },
   }),

@@ -19,6 +19,7 @@ import { basedOn, basis, whyOutdated } from '../basis.ts'
 import { type CommandOf, commandShape, siteRow } from '../commands.ts'
 import { fleetOfVm } from '../site-fleets.ts'
 import type { SiteState, SiteVm } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { specText } from '../vm-spec.ts'
 import { loseVolumes } from '../volumes.ts'
 import { ARRIVALS } from './arrivals.ts'
@@ -72,15 +73,19 @@ export const TRANSITION = {
         return outcome
       }
       if (spec !== undefined) {
-        vm.spec = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
-        delete vm.renewal
+        const named = withFreeVolumeNames(state, { vm: vm.id, spec, origin }, 'point')
+        changeRecord(state, vm, { spec: named, renewal: undefined }, at)
       }
       // A takeover by a standby that was in sync loses no data, so it does not count as a restore.
       const isSynchronous = kind === 'pair-take' && !('force' in step && step.force)
-      if (at.level >= STACKS && origin !== undefined && !isSynchronous) vm.restoredBy = origin.id
+      if (at.level >= STACKS && origin !== undefined && !isSynchronous)
+        changeRecord(state, vm, { restoredBy: origin.id }, at)
       // Disks without an origin are the VM's newest, so a volume that they lack was released.
       if (before !== undefined && origin !== undefined) loseVolumes(state, before, vm)
+      // A host that presents the VM's place in its fleet has said what its disks are.
+      if ('membership' in step) return outcome
       settleTrial(state, kind, before, vm, revision)
+      changeRecord(state, vm, { hasNewMembership: fleetOfVm(state, vm.id) !== undefined }, at)
       return outcome
     },
   }),
@@ -116,7 +121,7 @@ const versionOf = ({ epoch, renewal, spec }: SiteVm): unknown => [epoch, spec, r
 
 /**
  * Notes in the VM's fleet that its disks or host have changed. The leader acts on that note
- * (node/features/fleets/rules/replaced-disks.ts). Raising the fleet's version voids the leader's pending decisions
+ * (node/features/fleets/rules/compare-disks.ts). Raising the fleet's version voids the leader's pending decisions
  * about the earlier disks.
  */
 function settleTrial(

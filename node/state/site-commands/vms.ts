@@ -27,6 +27,7 @@ import { missingDependency, renamedInDependents } from '../dependencies.ts'
 import { HOST, OPERATOR, VOTER } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
 import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from './checks.ts'
 import { origin } from '../../../protocols/points.ts'
@@ -110,8 +111,8 @@ export const VMS = {
   })({
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ vms }, { askedMs, carried, isWish = false, ...command }, { level, nowMs }) {
-      const vm = vms[command.vm]
+    apply(state, { askedMs, carried, isWish = false, ...command }, at) {
+      const vm = state.vms[command.vm]
       if (vm === undefined) return noVm(command.vm)
       if (vm.deleting) return beingDeleted(vm, command.wanted)
       if (vm.move !== undefined && vm.move.m !== command.cancelling) return busy(vm)
@@ -124,9 +125,9 @@ export const VMS = {
         if (isWish && askedMs <= (vm.askedMs ?? 0)) return ok(vm.epoch)
         vm.askedMs = Math.max(askedMs, Math.min((vm.askedMs ?? 0) + 1, 2 ** 52))
       }
-      vm.wanted = command.wanted
+      changeRecord(state, vm, { wanted: command.wanted }, at)
       vm.kill = command.kill
-      if (level >= MOVES_ACROSS_RECOVERIES) vm.wantedMs = carried?.atMs ?? nowMs
+      if (at.level >= MOVES_ACROSS_RECOVERIES) vm.wantedMs = carried?.atMs ?? at.nowMs
       return ok(vm.epoch)
     },
   }),
@@ -143,28 +144,28 @@ export const VMS = {
     level: CHANGED_SPECS,
     by: OPERATOR,
     uncommitted: 'applied',
-    apply(state, { vm: id, basis: read, dependents = false, ...next }, { level }) {
+    apply(state, { vm: id, basis: read, dependents = false, ...next }, at) {
       const { [id]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(id)
       if (vm.move !== undefined) return busy(vm)
-      const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, next, vm) : undefined
+      const missing = at.level >= RENAMED_DEPENDENCIES ? missingDependency(state, next, vm) : undefined
       if (missing !== undefined) return noVm(missing)
       const others = { ...state, vms }
       // Capacity is not checked if the VM's host was removed. The change may be what lets the VM fail over, and the
       // failover checks the next host's capacity.
-      const isStranded = level >= TRANSITIONS && state.hosts[vm.host] === undefined
+      const isStranded = at.level >= TRANSITIONS && state.hosts[vm.host] === undefined
       const refused =
         whyOutdated(vm.name, read, vm.spec) ??
         nameTaken(others, id, next.name) ??
         whyNotHeld(state, id, next) ??
-        overQuota(state, { ...vm, ...next }, level) ??
+        overQuota(state, { ...vm, ...next }, at.level) ??
         (isStranded ? undefined : noRoom(others, vm.host, { ...next, disks: vm.disks }))
       if (refused !== undefined) return failed(refused)
       const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
       if (!renamed.ok) return renamed
-      for (const [dependent, text] of renamed.value) dependent.spec = text
+      for (const [dependent, text] of renamed.value) changeRecord(state, dependent, { spec: text }, at)
       keepDevices(state, vm, next)
-      Object.assign(vm, next)
+      changeRecord(state, vm, next, at)
       return ok(vm.epoch)
     },
   }),
@@ -188,10 +189,10 @@ export const VMS = {
     by: HOST,
     // A recovery may drop this command, because the VM's host proposes it again.
     uncommitted: 'dropped',
-    apply({ vms }, { vm: id }) {
-      const vm = vms[id]
+    apply(state, { vm: id }, at) {
+      const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
-      vm.spec = withheldText(vm.spec)
+      changeRecord(state, vm, { spec: withheldText(vm.spec) }, at)
       return ok(vm.epoch)
     },
   }),
@@ -203,13 +204,12 @@ export const VMS = {
   })({
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { vm: id, force = false }, { level }) {
+    apply(state, { vm: id, force = false }, at) {
       const vm = state.vms[id]
       if (vm === undefined) return noVm(id)
-      if (force) return deleteLost(state, vm, level)
+      if (force) return deleteLost(state, vm, at.level)
       if (vm.move !== undefined) return busy(vm)
-      vm.deleting = true
-      vm.wanted = 'stopped'
+      changeRecord(state, vm, { deleting: true, wanted: 'stopped' }, at)
       return ok(vm.epoch)
     },
   }),

@@ -10,6 +10,7 @@ import { inProject } from '../projects.ts'
 import { HOST, itself, OPERATOR } from '../proposers.ts'
 import { overQuota } from '../quotas.ts'
 import type { SiteState } from '../site.ts'
+import { changeRecord } from '../vm-changes.ts'
 import { volumeRecord } from '../volume-record.ts'
 import {
   type HeldVolume,
@@ -50,12 +51,12 @@ export const VOLUME_COMMANDS = {
     level: RUNTIMES,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, { name }) {
+    apply(state, { name }, at) {
       const vm = holderOf(state, name)
       if (!vm && !recordNamed(state, name)) return failed({ code: 'NOT_FOUND', what: 'volume', name })
       if (vm && !isLeaving(vm, name)) return failed(refusal(name, 'held', vm.name))
       if (vm?.move) return busy(vm)
-      if (vm) vm.spec = renamedIn(vm, name, undefined)
+      if (vm) changeRecord(state, vm, { spec: renamedIn(vm, name, undefined) }, at)
       return recorded(state, name, undefined)
     },
   }),
@@ -82,7 +83,7 @@ export const VOLUME_COMMANDS = {
     by: itself('host'),
     // A recovery applies the entry, because the host may already have deleted the disk.
     uncommitted: 'applied',
-    apply(state, { host, name, stored, ...command }) {
+    apply(state, { host, name, stored, ...command }, at) {
       const vm = state.vms[command.vm]
       const known = recordNamed(state, name)
       const data = stored?.content && { content: stored.content, dataBytes: stored.dataBytes, host }
@@ -95,7 +96,7 @@ export const VOLUME_COMMANDS = {
         return changed(name)
       if (vm.move !== undefined) return busy(vm)
       if (data || !known) setRecord(state, name, { ...recordFrom(vm, disk), ...data })
-      vm.spec = renamedIn(vm, name, undefined)
+      changeRecord(state, vm, { spec: renamedIn(vm, name, undefined) }, at)
       return ok(undefined)
     },
   }),

@@ -18,6 +18,7 @@
  * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
  * contains PARTIAL, then renamed.
  */
+import type { DiskLabels } from '../../../../protocols/disk-label.ts'
 import { type DiskState, imagesOf } from '../../../../protocols/disk-state.ts'
 import { failureOf } from '../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../protocols/ids.ts'
@@ -35,7 +36,15 @@ import type { Inventory, Kind, WithWriter } from './folder/inventory.ts'
 import { basesIn, changePool, checkPoolChange } from './folder/pool-change.ts'
 import { madeFrom, neededBy } from './folder/records.ts'
 import { checkRoom, ownBytes, usageOf } from './folder/room.ts'
-import { archive, change, type Extras, type OpenDisks, prepare, remove } from './folder/vm-disks.ts'
+import {
+  archive,
+  change,
+  type Extras,
+  type OpenDisks,
+  prepare,
+  remove,
+  writeLabels,
+} from './folder/vm-disks.ts'
 import { checkTpm, variablesIn } from '../firmware-files.ts'
 import type { DiskFile } from '../machine.ts'
 import { outgrownBy } from './files/layers.ts'
@@ -220,6 +229,12 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
         ?.filter(({ later }) => later !== 'added')
         .map(madeFrom),
     renewalOf: (vm) => disksOf(vm)?.find(({ renewal }) => renewal)?.renewal,
+    labelsOf: (vm) => disksOf(vm)?.map(({ label }) => label) ?? [],
+    label: withDone((vm: VmId, labels: DiskLabels) =>
+      changingPool(vm, () =>
+        folders.in('vms', vm, (here) => here.inTurn(() => writeLabels(here, vm, labels))),
+      ),
+    ),
     change: (vm, changes, done, renewal) =>
       answer(
         alone('vms', vm, (here) =>

@@ -35,7 +35,7 @@ import {
   updated,
 } from './members.ts'
 import { recordNamed } from '../../../state/volumes.ts'
-import { afterReplacement } from './replaced-disks.ts'
+import { afterReplacement } from './compare-disks.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { isUnder } from '../../../vm/spec-paths.ts'
 import { type Placed, placedIn } from '../../../state/fleet-vms.ts'

@@ -16,7 +16,7 @@ import { message as moveMessage, type Message, PROTOCOL } from '../../../../prot
 import { recordOf } from '../../../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../../../storage/records.ts'
 import { type Routine, waitFor } from '../../../base/routine.ts'
-import { presentToSite } from '../../../reconcile/grant-presentation.ts'
+import { presentToSite, reportOf } from '../../../reconcile/host-report.ts'
 import { homeOf } from '../../../state/mesh.ts'
 import { generationOf } from '../../../state/recovery.ts'
 import { deletedUnder } from '../../../state/site.ts'
@@ -150,7 +150,9 @@ export class Departures {
     const held = findUnknown()
     if (held === undefined) return
     const generation = generationOf(agreement.site.state)
-    yield* waitFor((done) => presentToSite(agreement, { host: self, generation, held }, done))
+    yield* waitFor((done) =>
+      presentToSite(agreement, { host: self, generation, held: reportOf(agreement, held) }, done),
+    )
     events.record('vm-presented', { vm: held.vm, name: held.name })
   }
 }

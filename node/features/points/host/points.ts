@@ -20,6 +20,7 @@ import type { Vms } from '../../../reconcile/vms.ts'
 import type { VmMarks } from '../../../vm/vm-marks.ts'
 import { captureMsOf, DEFAULT_KEEP, historyMsOf, isSynchronous } from '../../../vm/protection.ts'
 import type { Protection } from '../../../vm/spec-protection.ts'
+import { membershipIn, membershipOf } from '../../../state/site-fleets.ts'
 import { specOf } from '../../../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { isAutomatic, isOverdue, isSpare } from './automatic-points.ts'
@@ -40,7 +41,7 @@ import type { HostSecrets } from '../../../reconcile/host-secrets.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
 import { limitOf } from '../../../vm/runtime-limits.ts'
-import { revisionOfDisks } from '../../../state/fleet-vms.ts'
+import { revisionOfDisks } from '../../../state/disk-labels.ts'
 import { siteRule } from '../../../vm/site-rule.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 import { parallel, type Routine, type Runner, sleep, waitFor } from '../../../base/routine.ts'
@@ -94,8 +95,11 @@ export class Points {
   constructor(ports: Ports) {
     this.#ports = ports
     this.holdings = new Holdings(ports)
-    const revisionOf: CapturerPorts['revisionOf'] = (vm) =>
-      revisionOfDisks(ports.agreement.site.state, vm, ports.drivers.disks.renewalOf(vm))
+    const revisionOf: CapturerPorts['revisionOf'] = (vm) => {
+      const grant = ports.vms.grantOf(vm)
+      const place = grant && (membershipOf(grant) ?? membershipIn(ports.agreement.site.state, vm))
+      return grant && place && revisionOfDisks(ports.drivers.disks, grant, place.member)
+    }
     const forReplicas: CapturerPorts['forReplicas'] = (vm, userData, done) =>
       ports.hostSecrets.forHolders(userData, this.#holdersOf(vm), done)
     const { mesh, site } = ports.agreement

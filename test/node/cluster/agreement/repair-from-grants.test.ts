@@ -111,7 +111,7 @@ test('a deleted VM does not return because of an old grant', (t) => {
 test('the disks of a VM on trial count as unknown, because its rollback may be lost', (t) => {
   const member = { vm, phase: 'checking', before: {} }
   const state = { ...site(known()), fleets: { tills: { members: [member] } } } as unknown as SiteState
-  mendSite(disk([held()]), { peer: anna, site: harbour, mesh: undefined }, state, GENERATION, FEATURE_LEVEL)
+  mendSite(disk([]), { peer: anna, site: harbour, mesh: undefined }, state, GENERATION, FEATURE_LEVEL)
   t.like(member, { replaced: { revision: { number: 0 } } })
 })
 

@@ -376,3 +376,82 @@ test('a VM that stays stuck gets new system disks from an order that has nothing
   // Its staff may have repaired it during the hold that the same order has ended.
   t.deepEqual(ORDERS.resume(shop.state, stuck, '', false), { ok: true, value: undefined })
 })
+
+test('disks say what they are, and an older system disk that has come back is updated again', (t) => {
+  const shop = new Shop()
+  const more = (image: string): More => ({
+    vm: { disks: [{ image: 'base' }, { image, replace: true }, { volume: 'sales', size: '1MiB' }] },
+  })
+  const host = shop.host('bb-1')
+  shop.rollOut('base', more('base'))
+  const { id } = shop.named()
+  t.deepEqual(host.disks.labelsOf(id), [
+    undefined,
+    { fleet: 'till', revision: 1, renewal: '' },
+    { volume: 'sales' },
+  ])
+  const backup = host.disks.shelf.vms.get(id)!.map((disk) => ({ ...disk }))
+  shop.rollOut('next', more('next'))
+  t.like(host.disks.labelsOf(id)[1], { revision: 2 })
+  shop.power('stop')
+  shop.order('hold')
+  host.disks.shelf.vms.set(id, backup)
+  shop.until('the site reports the revision on the label', () => shop.report?.revision === 1, 90_000)
+  shop.order('resume')
+  shop.until('the update', () => shop.system() === 'next')
+  shop.run(5_000)
+  t.like(host.disks.labelsOf(id)[1], { revision: 2 })
+})
+
+/** Lets a host of the shop miss a change, and then recovers the site's log from that host. */
+function lose(shop: Shop, change: () => void): void {
+  shop.at = shop.whereRuns(shop.named().id)[0]!
+  const lagging = shop.host(shop.at === 'bb-3' ? 'bb-2' : 'bb-3')
+  lagging.kill()
+  shop.run(5_000)
+  change()
+  lagging.recover('site/bb', () => lagging.start())
+  shop.until(
+    'all hosts have reported',
+    () => Object.keys(shop.state.recovery?.unheard ?? [0]).length === 0,
+    90_000,
+  )
+  shop.run(15_000)
+}
+
+test('a log that has lost an update learns it from the host, and the guest runs on', (t) => {
+  const shop = new Shop(3)
+  shop.rollOut('base')
+  const boots = (): number => shop.world.trace.filter((line) => line.includes('runs under')).length
+  lose(shop, () => {
+    shop.rollOut('next', { vm: { cpus: 2 } })
+    shop.world.trace.length = 0
+  })
+  t.like(shop.report, { state: 'current', revision: 2, changes: undefined })
+  t.deepEqual([shop.system(), specOf(shop.named()).cpus, boots()], ['next', 2, 0])
+})
+
+test('a log that has lost a deletion learns it from the host, and the volume is free under its name', (t) => {
+  const shop = new Shop(3)
+  shop.rollOut('base', {
+    vm: { disks: [{ image: 'base' }, { image: 'base', replace: true }, { volume: 'sales', size: '1MiB' }] },
+  })
+  let volumes: unknown
+  lose(shop, () => {
+    shop.context(shop.at).agreement.proposeSite({ kind: 'vm-delete', vm: shop.named().id }, () => {})
+    shop.until('it is gone', () => shop.named() === undefined)
+    volumes = structuredClone(shop.state.volumes)
+  })
+  t.deepEqual(Object.keys(shop.state.vms), [])
+  t.deepEqual<unknown, unknown>(shop.state.volumes, volumes)
+})
+
+test('a VM that was released from its fleet stays released when the log loses that', (t) => {
+  const shop = new Shop(3)
+  shop.rollOut('base')
+  lose(shop, () => {
+    shop.order('release')
+    shop.run(2_000)
+  })
+  t.like(fleetAt(shop.state, 'till').members, [{ phase: 'released' }])
+})

@@ -35,6 +35,12 @@ const recordSchema = z.object({
         madeFrom: z.string().optional(),
         later: z.enum(['added', 'replaced']).optional(),
         renewal: z.string().optional(),
+        label: z
+          .union([
+            z.object({ volume: z.string() }),
+            z.object({ fleet: z.string(), revision: z.int(), renewal: z.string() }),
+          ])
+          .optional(),
         layers: layersSchema.optional(),
       }),
     )

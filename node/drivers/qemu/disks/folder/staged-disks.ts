@@ -15,6 +15,7 @@
  */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { DiskLabel } from '../../../../../protocols/disk-label.ts'
 import type { DiskState } from '../../../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../../../protocols/ids.ts'
@@ -57,6 +58,7 @@ export type Disk = {
   readonly later?: 'added' | 'replaced' | undefined
   /** The id of the latest disk update ("renewal") that was applied to the VM's disks. */
   readonly renewal?: string | undefined
+  readonly label?: DiskLabel | undefined
   /**
    * The merge state, present once the disk's overlay has been frozen. From then on, `image` does not describe what lies
    * under the overlay.

@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir, rename, rm } from 'node:fs/promises'
+import type { DiskLabels } from '../../../../../protocols/disk-label.ts'
 import { type DiskState, imagesOf } from '../../../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../../../protocols/errors.ts'
 import type { VmId } from '../../../../../protocols/ids.ts'
@@ -19,7 +20,7 @@ import { deleteOthers } from '../files/layers.ts'
 import { createOverlay, diskPath, overlayBytes } from '../files/overlays.ts'
 import type { Disk } from './staged-disks.ts'
 import type { Inventory } from './inventory.ts'
-import { finishFreezes, madeFrom, readyToOpen, refuseInUse, writeRecord } from './records.ts'
+import { finishFreezes, madeFrom, readRecord, readyToOpen, refuseInUse, writeRecord } from './records.ts'
 
 export type Extras = { readonly variables: Uint8Array | undefined; readonly origin: string | undefined }
 
@@ -181,6 +182,20 @@ export async function change(
   await finishSwap(folder, swap)
   for (const { image, slot } of changes) if (image !== undefined) await deleteOthers(folder, slot, undefined)
   await here.deleteUnusedBases(old)
+}
+
+/** Writes labels into disks.json. A merge may run meanwhile, so everything else stays as the file has it. */
+export function writeLabels(here: Inventory, vm: VmId, labels: DiskLabels): Promise<void> {
+  const folder = here.pathOf('vms', vm)
+  return here.writing(folder, async () => {
+    await here.id.check()
+    const disks = here.vms.get(vm)
+    const record = await readRecord(folder)
+    if (!disks || !record) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+    const labelled = (disk: Disk, slot: number): Disk => ({ ...disk, label: labels[slot] })
+    await writeRecord(folder, { ...record, disks: record.disks.map(labelled) })
+    Object.assign(disks, disks.map(labelled))
+  })
 }
 
 export async function archive(

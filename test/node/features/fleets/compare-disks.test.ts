@@ -1,6 +1,6 @@
 /** A rollout whose pilot, site bb, is restored, fails over or loses its leader. Site cc is in the second wave. */
 import test from 'ava'
-import { afterReplacement } from '../../../../node/features/fleets/rules/replaced-disks.ts'
+import { afterReplacement } from '../../../../node/features/fleets/rules/compare-disks.ts'
 import { fleetAt } from '../../../../node/state/site-fleets.ts'
 import type { SiteVm } from '../../../../node/state/site.ts'
 import { specOf } from '../../../../node/vm/stored-spec.ts'

@@ -10,11 +10,12 @@
  *   a later or unknown one  a failover, during a rollout     rolls back too
  *   another revision        a failover                       updates the VM again
  *
- * A recovery of the site's log during the checks counts as a failover to unknown disks (`voidTrials`).
+ * Disks whose label is not the expected one (`disk-label`) count as the disks of a failover, however they came there.
  *
  * Invariant: a revision passes its checks only with disks of that revision.
  */
 import type { DiskRevision } from '../../../../protocols/fleets.ts'
+import { UNKNOWN_REVISION } from '../../../state/disk-labels.ts'
 import type { Head, Member } from '../../../state/site-fleets.ts'
 import type { SiteState } from '../../../state/site.ts'
 import { changedKeys, restoredSpec } from '../../../vm/changed-spec.ts'
@@ -23,7 +24,7 @@ import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { baseOf } from './local-changes.ts'
 import { type Entry, pristineDisks, returned, settled, unchanged } from './members.ts'
-import { type Placed, UNKNOWN_REVISION } from '../../../state/fleet-vms.ts'
+import type { Placed } from '../../../state/fleet-vms.ts'
 
 export function afterReplacement(site: SiteState, head: Head, placed: Placed, id: string): Entry {
   const { replaced, ...member } = placed.member

@@ -1,31 +1,32 @@
 /**
  * Presents this host's grants to a Raft group that was recovered (node/state/recovery.ts). The host first proposes
- * every grant that the group's records lack, including grants that it has given up since. It then proposes that the
+ * every grant or change that the group's records lack, including grants that it has given up. It then proposes that the
  * list is complete. The group trusts its records only after every host has done so. A host that was restored from a
  * backup cannot know whether its list is complete, so it skips the last step.
  *
  * Invariant: nothing is presented while a grant is being written, so no grant from the old log can appear afterwards.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
-import { TRANSITIONS } from '../../protocols/features.ts'
+import { OWNED_FACTS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
+import { partsAhead } from '../../protocols/record-version.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Agreement } from '../cluster/agreement/agreement.ts'
 import type { UnconfirmedGrants } from '../cluster/data-folder/unconfirmed-grants.ts'
+import { loggedRecord, mergeGrant, type WholeRecord } from '../state/merge-record.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf, isUnheard } from '../state/recovery.ts'
+import { hasOtherDisks, takesDisksFrom } from '../state/released/unversioned-records.ts'
 import { deletedUnder } from '../state/site.ts'
-import { slotted } from '../vm/disk-slots.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { isSameRecord } from '../vm/record.ts'
 import type { Vms } from './vms.ts'
 import { inOrder } from '../base/tasks.ts'
 import { transition } from '../state/site-commands/transitions.ts'
 
-/** The fields of a grant that the mesh's group needs. A site's group needs those of `HeldInSite`. */
+/** The fields of a grant that the mesh's group needs. A site's group needs the whole record. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
-type HeldInSite = Held & VmRecord & Pick<Grant, 'deleting'>
+type HeldInSite = Held & WholeRecord
 
 type Presented = { readonly host: PeerId; readonly generation: number; readonly held: HeldInSite }
 
@@ -34,10 +35,21 @@ export function presentToSite(
   { host, generation, held }: Presented,
   done: Done<unknown>,
 ): void {
-  const { vm, epoch, disks, deleting } = held
-  const presented = { ...recordOf(held), vm, epoch, disks, deleting, host }
-  agreement.proposeSite(transition(agreement.site, { kind: 'present-grant', generation, ...presented }), done)
+  const { askedMs: _askedMs, membership: _membership, version: _version, ...unversioned } = held
+  const record = agreement.site.level >= OWNED_FACTS ? held : unversioned
+  agreement.proposeSite(
+    transition(agreement.site, { kind: 'present-grant', generation, host, ...record }),
+    done,
+  )
 }
+
+/** Returns what this host presents for a grant: its record, merged with the record in the site's log. */
+export const reportOf = ({ site }: Agreement, grant: Grant): HeldInSite => ({
+  ...mergeGrant(site.state, grant),
+  vm: grant.vm,
+  epoch: grant.epoch,
+  disks: grant.disks,
+})
 
 type Dependencies = {
   readonly self: PeerId
@@ -48,11 +60,10 @@ type Dependencies = {
 }
 
 /**
- * Whether a recovered log may have lost a change of the VM's disks. The grant says which volume each disk on this host
- * is, so the grant is kept until it has been presented. Following the log instead would recreate a detached volume, and
- * drop an attached volume.
+ * Whether a grant has changes that a recovered log lacks, under the same epoch. Such a grant does not follow the log
+ * until it has been presented, so that nothing that this host has applied is undone.
  */
-export function hasUnpresentedDisks(
+export function isAheadOfLog(
   {
     agreement: { site },
     self,
@@ -60,21 +71,21 @@ export function hasUnpresentedDisks(
   }: Pick<Dependencies, 'agreement' | 'self' | 'unconfirmedGrants'>,
   grant: Grant,
 ): boolean {
-  if (site.level < TRANSITIONS || !isUnheard(site.state, self) || grant.generation === site.generation)
-    return false
   const record = site.state.vms[grant.vm]
+  if (grant.generation === site.generation) return false
   if (record?.host !== self || compareEpochs(record.epoch, grant.epoch) !== 0) return false
-  return unconfirmedGrants.knowsAll('site') && layoutOf(record) !== layoutOf(grant)
-}
-
-function layoutOf(vm: { readonly spec: string }): string {
-  const { disks, removedDisks = [] } = specOf(vm)
-  return JSON.stringify(
-    [disks, removedDisks].map((each) => slotted({ disks: each }).map(({ slot, volume }) => [slot, volume])),
+  if (site.level >= OWNED_FACTS && grant.version !== undefined)
+    return (
+      partsAhead(grant.version, record.version).size > 0 || (!record.version && !isSameRecord(grant, record))
+    )
+  return (
+    takesDisksFrom(site.state, site.level, self) &&
+    unconfirmedGrants.knowsAll('site') &&
+    hasOtherDisks(grant, record)
   )
 }
 
-export class GrantPresentation {
+export class HostReport {
   readonly #deps: Dependencies
   readonly #inProgress = { mesh: false, site: false }
   /**
@@ -104,9 +115,16 @@ export class GrantPresentation {
     const isRepeated =
       this.#repetition === 'replaced' ||
       (this.#repetition === 'started' && generationOf(agreement.site.state) > 0)
-    if (!this.#inProgress.site && (isRepeated || this.#isAwaited('site')))
-      this.#present('site', [...this.#unknownToSite(), ...this.#withOtherDisks()], (held, generation, done) =>
-        presentToSite(agreement, { host: self, generation, held }, done),
+    const ahead = vms.grants().filter((grant) => isAheadOfLog(this.#deps, grant))
+    if (!this.#inProgress.site && (isRepeated || this.#isAwaited('site') || ahead.length > 0))
+      this.#present(
+        'site',
+        [
+          ...this.#lostDeletions(),
+          ...this.#unknownToSite(),
+          ...ahead.map((grant) => reportOf(agreement, grant)),
+        ],
+        (held, generation, done) => presentToSite(agreement, { host: self, generation, held }, done),
       )
   }
 
@@ -145,9 +163,12 @@ export class GrantPresentation {
     const { mesh, site } = this.#deps.agreement
     const passedOn = this.#givenUp().flatMap(({ vm, epoch }) => {
       const { [vm]: record } = site.state.vms
-      return record === undefined || record.host === this.#deps.self ? [] : [{ ...record, vm, epoch }]
+      return record === undefined || record.host === this.#deps.self
+        ? []
+        : [{ ...loggedRecord(site.state, record), vm, epoch, disks: record.disks }]
     })
-    return [...this.#grants(), ...passedOn].filter(({ vm, epoch }) => {
+    const held = this.#grants().map((grant) => reportOf(this.#deps.agreement, grant))
+    return [...held, ...passedOn].filter(({ vm, epoch }) => {
       const record = site.state.vms[vm]
       const isKnown = record !== undefined || deletedUnder(site.state, vm) !== undefined
       if (generationOf(site.state) === 0 && isKnown) return false
@@ -157,8 +178,24 @@ export class GrantPresentation {
     })
   }
 
-  #withOtherDisks(): Grant[] {
-    return this.#grants().filter((grant) => hasUnpresentedDisks(this.#deps, grant))
+  /** Returns the VMs that this host has deleted and that the site's log still has, marked as being deleted. */
+  #lostDeletions(): HeldInSite[] {
+    const { level, state } = this.#deps.agreement.site
+    return this.#givenUp().flatMap(({ epoch, isDeleted, vm }): HeldInSite[] => {
+      const record = state.vms[vm]
+      if (level < OWNED_FACTS || !isDeleted || !record || compareEpochs(record.epoch, epoch) > 0) return []
+      return [
+        {
+          version: [],
+          ...loggedRecord(state, record),
+          vm,
+          epoch,
+          disks: record.disks,
+          deleting: true,
+          wanted: 'stopped',
+        },
+      ]
+    })
   }
 
   /**
