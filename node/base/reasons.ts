@@ -1,5 +1,5 @@
 /** Turns failures and phrases, which have codes of their own, into reasons (protocols/causes.ts). */
-import { type BareCode, because, type Cause, type Reason } from '../../protocols/causes.ts'
+import { type BareCode, because, type Cause, readCause, type Reason } from '../../protocols/causes.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
 import type { Words } from '../../protocols/phrases.ts'
@@ -18,7 +18,7 @@ export const forGossip = ({ cause, why }: Reason): Reason =>
 
 function causeOfFailure(failure: Failure): Cause | BareCode {
   const { code } = failure
-  if ('cause' in failure && failure.cause instanceof Object) return failure.cause
+  if ('cause' in failure && failure.cause instanceof Object) return readCause(failure.cause)
   if (code === 'SEALED') return 'sealed'
   if (code === 'DISK_FULL') return 'disk-full'
   if (code === 'QUOTA') return 'store-full'

@@ -1,6 +1,6 @@
 /** Advice follows the cause of a reason, whatever its sentence says, and whichever release has sent it. */
 import test from 'ava'
-import { forGossip } from '../../../../node/base/reasons.ts'
+import { forGossip, reasonOf } from '../../../../node/base/reasons.ts'
 import { ADVICE, type AdviceTable } from '../../../../node/features/monitoring/problems/advice.ts'
 import { problemsOf } from '../../../../node/features/monitoring/problems/problems.ts'
 import { causeIn, causesOfHosts } from '../../../../node/features/older-peers/sentences.ts'
@@ -52,6 +52,8 @@ test('a cause of a later version, or a damaged one, costs no protection', (t) =>
     t.deepEqual(readCause(sent), { code: 'unknown' })
     t.is(advised({ copy: { ...copy, why: 'its site has no witness', cause: sent as Cause } }), 'vm show')
   }
+  const later = { code: 'later' } as unknown as Cause
+  t.deepEqual(reasonOf({ code: 'USAGE', why: 'words', cause: later }), because('unknown', 'words'))
   t.deepEqual(readCause({ code: 'barred', later: 1 }), { code: 'barred' })
 })
 
