@@ -9,8 +9,8 @@
 const WORK_SHARE_MAX = 0.5
 
 /**
- * Returns whether the hard level finishes sooner. `hardWorkMs` is the time to compress some data at that level, and
- * `linkMs` is the time to send the same data.
+ * Returns whether a transfer finishes sooner with the high ("hard") zstd level. `hardWorkMs` is the time to compress
+ * some data at that level, and `linkMs` is the time to send the same data.
  */
 export const isHardSooner = (hardWorkMs: number, linkMs: number): boolean =>
   hardWorkMs <= WORK_SHARE_MAX * linkMs

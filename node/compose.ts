@@ -65,8 +65,8 @@ export class Node {
     const counts = new Counters()
     const binding = new FolderBinding(given)
     const { mismatch } = binding
-    // On a mismatch the peer sends nothing, because the data folder may be a copy whose original runs on another
-    // machine.
+    // If the data folder seems to be restored or copied, the peer sends nothing, because the folder may be a copy whose
+    // original runs on another machine.
     const world = mismatch === undefined ? given : { ...given, ...isolatedPorts(identity.peer, given.clock) }
     const bugs = new Bugs(world, world.crash)
     const ports = {

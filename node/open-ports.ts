@@ -211,8 +211,8 @@ async function openAll(
     programs[runtime] = driver
   }
   const outside = openMark(config, identity)
-  // After a mismatch, the data folder may be a copy whose peer runs on another machine. The network then stays closed,
-  // so that nothing is sent in that peer's name.
+  // If the data folder fails its check against the mark file outside it, the folder may be a copy whose peer runs on
+  // another machine. The network then stays closed, so that nothing is sent in that peer's name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
   const openNetworkPorts = async (): Promise<NetworkPorts> => {
     const opened = await openNetwork({

@@ -66,7 +66,7 @@ export type Ports = {
   readonly copies?: JournalCopies
   readonly chunks: ChunkStore
   readonly manifests: ManifestStore
-  /** Block lists of images; without them images are fetched in whole chunks only. */
+  /** The lists of the hashes of each image's blocks; without them images are fetched in whole chunks only. */
   readonly blocks?: Blocks
   readonly images: ImageFiles
   readonly gateway: Gateway

@@ -7,8 +7,8 @@ import type { Timer } from './clock.ts'
 const BEAT_MS = 250
 
 /**
- * Shortens a pause so that it ends on a beat. A task that runs on the beat thus keeps its period. A pause that is no whole number of
- * beats stays as it is.
+ * Shortens a pause so that it ends on a beat, the common tick of the process's periodic work. A task that runs on the
+ * beat thus keeps its period. A pause that is no whole number of beats stays as it is.
  */
 export function endingOnBeat(pauseMs: number): number {
   if (pauseMs < BEAT_MS || pauseMs % BEAT_MS !== 0) return pauseMs

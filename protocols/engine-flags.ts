@@ -10,7 +10,8 @@ const MIB = 1024 ** 2
 const PERIOD_MS = 10_000
 
 /**
- * A flag is lifted once `fromBytes` bytes have flowed in one period, until the end of a period with fewer.
+ * A memory-saving flag of V8 is lifted once `fromBytes` bytes have flowed in one period, until the end of a period with
+ * fewer.
  *
  * V8 considers a function for the baseline compiler at about its eighth call, and then not before its 3,000th. So that
  * compiler must be on from the first chunk, or the code that runs once for each chunk is interpreted for most of a GiB.
@@ -54,7 +55,7 @@ function endPeriod(): void {
     lifted.delete(flag)
     setFlagsFromString(flag.lean)
   }
-  // Two rows set the same V8 flag, so the rows that are still lifted are applied again.
+  // Two rows of FLAGS set the same V8 flag, so the fast settings of the rows that are still active are applied again.
   if (ended.length > 0) for (const flag of lifted) setFlagsFromString(flag.fast)
   counted.all = 0
   counted.garbage = 0

@@ -48,8 +48,8 @@ export const compareHomes = (a: Epoch, b: Epoch): number => a[0] - b[0] || a[1] 
 export const printEpoch = ([g, home, h, placement]: Epoch): string =>
   `${printHome(g, home)}.${h > 0 ? `${printGeneration(h)}:` : ''}${placement}`
 /**
- * Whether a printed epoch has the same home as another epoch, which means that the VM has not changed sites between
- * them.
+ * Whether an epoch in its text form `E.s` has the same home part `E` as another epoch, which means that the VM has not
+ * changed sites between them.
  */
 export const isOfHome = (printed: string, [g, home]: Epoch): boolean =>
   printed.startsWith(`${printHome(g, home)}.`)

@@ -242,8 +242,8 @@ export type Failure =
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string; causes?: Cause[] }
   | { code: 'BUSY'; vm: string; by: Words; cause?: Cause }
   /**
-   * These failures include those of commands that wait for a site or a host. With DEFERRED the site's log has the
-   * command but the VM's host has not confirmed it, and `vm` includes the site.
+   * The failures of commands that wait for a site or a host. With DEFERRED the site's log has the command but the VM's
+   * host has not confirmed it, and `vm` includes the site.
    */
   | { code: 'QUEUE_FULL'; site?: string }
   | { code: 'NEVER_SEEN'; site: string }
@@ -302,7 +302,7 @@ export type Failure =
       pool?: string
     }
   | { code: 'NOT_HELD'; image: string; peer: string }
-  /** `copy` is the name of a kept copy. */
+  /** `copy` is the name of a kept copy, the disks that stay on a host after their VM has left. */
   | { code: 'ONLY_COPY'; copy: string }
   | { code: 'BUDGET_SPENT'; site: string }
   | { code: 'NO_SOURCE'; image: string; missing: number }

@@ -46,8 +46,8 @@ export const fleetReport = record({
   /** The number of VMs that should currently run. */
   running: count,
   /**
-   * `changes` counts the keys that were changed at the site. `conflicts` counts how many of them the fleet's files have
-   * changed since.
+   * `changes` counts the spec keys that were changed at the site. `conflicts` counts how many of them the fleet's files
+   * have changed since.
    */
   changes: optional(integer(0, 2 ** 16)),
   conflicts: optional(integer(0, 2 ** 16)),

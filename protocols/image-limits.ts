@@ -63,7 +63,7 @@ export const COLLECT_MS = 24 * 3_600_000
  * recovery points are deleted all the time.
  */
 export const COLLECT_SOON_MS = 600_000
-/** A segment is rewritten when less than this fraction of it is in use. */
+/** A segment file of the chunk store is rewritten when less than this fraction of it is in use. */
 export const COLLECT_LIVE_MAX = 0.75
 /** The estimated size of compressed chunks, as a fraction of their content. File systems were measured at 0.36. */
 export const FRAME_SHARE = 0.5
@@ -71,12 +71,15 @@ export const FRAME_SHARE = 0.5
 export const DISK_RESERVE_SHARE = 0.02
 
 /**
- * The default of `store.mergeAfter`. A merge runs some programs and reads the index of the store, which is not
- * worthwhile for less data.
+ * The default of `store.mergeAfter`. A merge of a guest's writes into its disk's base file runs some programs and reads
+ * the index of the store, which is not worthwhile for less data.
  */
 export const MERGE_AFTER_MIB = 32
 
-/** The default of `store.mergeStep`. Each step holds the guest's requests for some milliseconds. */
+/**
+ * The default of `store.mergeStep`. Each step of a merge into a disk's base file holds the guest's disk requests for
+ * some milliseconds.
+ */
 export const MERGE_STEP_MIB = 1_024
 /**
  * The free disk space that LevelDB needs to open again after a failed write: for its log as a table, a new log and a
@@ -134,7 +137,7 @@ export const SWARM_PART_BYTES = 256 * 1024
  */
 export const MANIFEST_GROUP_CHUNKS = 64 * 1024
 export const MANIFEST_GROUPS_MAX = IMAGE_CHUNKS_MAX / MANIFEST_GROUP_CHUNKS
-/** The largest encoded group of a manifest, with 32 bytes for each hash. Runs of zeros take less. */
+/** The largest encoded group of a manifest's hashes, with 32 bytes for each hash. Runs of zeros take less. */
 export const MANIFEST_GROUP_BYTES_MAX = MANIFEST_GROUP_CHUNKS * 32 + 16
 /** The most outstanding requests for manifest groups to one source. */
 export const MANIFEST_GROUPS_AHEAD = 2
@@ -143,7 +146,7 @@ export const MANIFEST_GROUPS_AHEAD = 2
  * need fewer checksums, but send more unchanged hashes.
  */
 export const MANIFEST_SLICE_CHUNKS = 8
-/** The most slices of a manifest in one message. */
+/** The most slices (short runs of hashes) of a manifest in one message. */
 export const MANIFEST_SLICES_MAX = SWARM_PART_BYTES / (MANIFEST_SLICE_CHUNKS * 32)
 /** The number of manifest groups that are compared with a source at once. A terabyte takes 16 round trips. */
 export const MANIFEST_CHANGES_AHEAD = 8
@@ -167,7 +170,10 @@ export const MANIFEST_BYTES_MAX = 320 * 1024 * 1024
  * image.
  */
 export const LISTED_CHUNKS_MAX = 64 * 1024
-/** The number of chunks in one section of a have-map, which takes 128 KiB. */
+/**
+ * The number of chunks in one section of a have-map, the bitmap of the chunks that a peer holds. A section takes 128
+ * KiB.
+ */
 export const HAVE_SECTION_CHUNKS = 1024 * 1024
 /**
  * The most chunks in one availability query, which asks a peer which chunks it holds. The look-ups take a fifth of a
@@ -175,8 +181,8 @@ export const HAVE_SECTION_CHUNKS = 1024 * 1024
  */
 export const AVAILABILITY_CHUNKS_MAX = 64 * 1024
 /**
- * The most chunks in a sample. With a probability of 99 %, such a sample finds a peer that holds 2 % of the missing
- * chunks.
+ * The most chunks in the sample by which a download asks other peers what they hold. With a probability of 99 %, such a
+ * sample finds a peer that holds 2 % of the missing chunks.
  */
 export const AVAILABILITY_SAMPLE_MAX = 256
 /** The average rate at which a peer looks up chunks for one other peer. */
@@ -206,7 +212,7 @@ export const LOCATED_IMAGES_KEPT = 16
  * nearest other sites.
  */
 export const NEIGHBOURS_MAX = 24
-/** The most other sites that are asked about a sample, with two peers each. */
+/** The most other sites that are asked which chunks of a sample they hold, with two peers each. */
 export const NEIGHBOUR_SITES_MAX = 4
 /** The shortest silence of a source after which its chunks are also requested from other sources. */
 export const LATE_MS_MIN = 250
@@ -339,13 +345,13 @@ export const BLOCK_ANSWER_MS = 120_000
  * ends, the fingerprints and one batch.
  */
 export const BLOCK_WORK_MS = 300_000
-/** The interval between checks for images without a block list. */
+/** The interval between checks for images without a block list, which holds a fingerprint of each block. */
 export const LISTING_MS = 60_000
 /** The delay before an incomplete image is considered for a block list again. */
 export const LISTING_AGAIN_MS = 3_600_000
 /** A block list is made at this rate of stored bytes. That takes a tenth of one core, and 15 to 32 s for a GiB of content. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
-/** How long a forecast, or a download for a guest that is off, waits for the block lists of recent images. */
+/** How long the forecast of a move, or a download for a guest that is off, waits for the block lists of recent images. */
 export const LISTING_TIMEOUT_MS = 5_000
 /** The longest that a large download that is not urgent waits for block lists. An idle host lists 10 GiB in this time. */
 export const LISTING_TIMEOUT_MS_MAX = 60_000
@@ -355,7 +361,7 @@ export const LEND_CHUNKS_MIN = 64
 export const COST_CHANNELS_MAX = 8
 /** The most bytes that are sent to measure the speed of a link. They take a twentieth of a second at 20 MiB/s. */
 export const COST_SAMPLE_BYTES_MAX = 1024 ** 2
-/** How long a cost estimate may take. What is not measured by then is extrapolated. */
+/** How long the estimate of a transfer's cost may take. What is not measured by then is extrapolated. */
 export const COST_MS = 15_000
 /**
  * The most windows of fingerprints that a cost estimate fetches. They take 6 MiB and cover 4 GiB of content, and the

@@ -79,8 +79,8 @@ export function sent(activity: Activity, what: 'frame' | 'request', nowMs: numbe
 }
 
 /**
- * Whether an idle spare connection is about to be closed. It then takes no new request, and its closing says nothing
- * about the peer's health.
+ * Whether an idle connection that this peer does not need is about to be closed. It then takes no new request, and its
+ * closing says nothing about the peer's health.
  */
 export const isExpiring = ({ usedMs }: Activity, need: () => Need, nowMs: number): boolean =>
   nowMs - usedMs >= EXPIRING_MS && need() === 'spare'

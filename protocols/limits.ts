@@ -29,14 +29,20 @@ export const REQUESTS_PER_PEER_MAX = 64
 export const BAD_FRAMES_PER_MINUTE_MAX = 20
 /** How long a peer is refused after it was disconnected for bad frames. */
 export const REFUSED_MS = 60_000
-/** The most peers to which a peer stays connected while the mesh is not quiet. In a larger mesh a hash selects them. */
+/**
+ * The most peers to which a peer stays connected while the mesh is not in quiet mode, which saves idle traffic. In a
+ * larger mesh a hash selects them.
+ */
 export const PEERS_KEPT_MAX = 64
 
 // Quiet links between sites -------------------------------------------------------------------------------------
 
 /** After its start a peer connects to PEERS_KEPT_MAX others for this long, to measure round trips, find relays and fill its DHT table. */
 export const MEETING_MS = 30_000
-/** The number of peers at other sites to which a peer of a quiet mesh stays connected. Gossip needs three neighbours. */
+/**
+ * The number of peers at other sites to which a peer stays connected in quiet mode, which saves idle traffic. Gossip
+ * needs three neighbours.
+ */
 export const STANDING_PEERS = 3
 /** A permanent connection is pinged after being idle for this long. Some NATs forget a connection after two minutes. */
 export const KEEP_ALIVE_MS = 110_000
@@ -118,7 +124,10 @@ export const BULK_LANES_RTT_MS_MIN = 20
 /** The most sockets of one channel. At 100 ms and 1 % loss, one socket with CUBIC reaches 1.3 Mbit/s. */
 export const BULK_LANES_MAX = 48
 assert(BULK_LANES_MAX <= INBOUND_STREAMS_MAX - 16)
-/** The most pieces that a channel may receive out of order. They make 8 MiB, or a second at 64 Mbit/s. */
+/**
+ * The most pieces of frames that a channel over several sockets may receive out of order. They make 8 MiB, or a second
+ * at 64 Mbit/s.
+ */
 export const BULK_AHEAD_PIECES = 512
 
 // Time -----------------------------------------------------------------------------------------------------------
@@ -272,7 +281,7 @@ assert(PROPOSAL_BYTES_MAX * 2 < MESSAGE_BYTES_MAX)
 
 /** How long a source holds a follower's request while there are no newer entries. */
 export const FOLLOW_HOLD_MS = 5_000
-/** The most followers of one source. Further followers are sent to another source. */
+/** The most peers that follow a group's log from one source. Further followers are sent to another source. */
 export const FOLLOWERS_MAX = 256
 /** The most bytes of unacknowledged answers from one source to all its followers. */
 export const FOLLOW_IN_FLIGHT_BYTES_MAX = 8 * 1024 ** 2
@@ -340,8 +349,8 @@ export const WITHDRAWALS_KEPT = 256
 /** The most join tokens. A token is remembered for a day after it expires, so that a late use is told why it is refused. */
 export const TOKENS_MAX = 256
 /**
- * The most tokens with deputies, in addition to TOKENS_MAX. They are for prepared hosts that wait on a shelf, so a
- * large mesh needs one for each peer.
+ * The most join tokens with deputies (peers that accept a token in place of its issuer), in addition to TOKENS_MAX.
+ * They are for prepared hosts that wait on a shelf, so a large mesh needs one for each peer.
  */
 export const SHELF_TOKENS_MAX = 4_096
 /** The most peers that accept a token in place of its issuer. Their addresses make the token longer. */
@@ -437,7 +446,10 @@ export const QUEUED_TEXT_MAX = 400
 export const QUEUED_MS_MAX = 365 * 86_400_000
 export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
-/** How soon after a synced write an older copy of the data folder is detected. Each update of the mark costs two fsyncs. */
+/**
+ * How soon after a synced write an older copy of the data folder is detected. Each update of the mark, the file outside
+ * the folder that reveals such a copy, costs two fsyncs.
+ */
 export const BINDING_RAISE_MS = 1_000
 /** The most moves of one plan that are in progress at once. The site's leader tracks each of them. */
 export const MOVES_AHEAD_MAX = 16
@@ -512,7 +524,10 @@ export const TAGS_MAX = 16
  * a gossip message.
  */
 export const CARD_PAGES = 16
-/** The most NICs on one page. They fit into a message even with the most and longest tags and services. */
+/**
+ * The most NICs on one page of a host's announcement of its VMs' NICs. They fit into a message even with the most and
+ * longest tags and services.
+ */
 export const CARDS_OF_PAGE_MAX = 192
 /**
  * A host forwards packets to a VM that has moved away until all hosts of the VM's networks have been reachable for this
@@ -573,9 +588,15 @@ export const POINTS_PAGE = 200
  * more counts as not answering.
  */
 export const POINTS_LISTED_MAX = 65_536
-/** The most deltas in the chains of one recovery point. Resolving the point keeps two chunks of each in memory: 48 MiB. */
+/**
+ * The most deltas (sets of changed disk blocks) that one recovery point is built from. Hashing them into whole images
+ * keeps two chunks of each in memory: 48 MiB.
+ */
 export const DELTAS_MAX = 96
-/** The largest delta. Larger changes are hashed at once, and held in place. */
+/**
+ * The largest delta, which holds the disk blocks that changed between two recovery points. Larger changes are hashed
+ * into an image at once, and their data stays in the disk's files.
+ */
 export const DELTA_BYTES_MAX = 1024 ** 3
 /** The most extents of one delta: enough for DELTA_BYTES_MAX in single blocks. They take 16 MiB of memory. */
 export const DELTA_EXTENTS_MAX = 262_144
@@ -595,9 +616,15 @@ export const UNPROTECTED_WHY_MAX = 120
 
 // Synchronous copies and failover -----------------------------------------------------------------------------------
 
-/** The interval between two renewals of a lease. A peer that is back from a crash within 5 s renews it in time. */
+/**
+ * The interval between two renewals of the lease under which a guest with automatic failover runs. A peer that is back
+ * from a crash within 5 s renews it in time.
+ */
 export const LEASE_RENEW_MS = 1_000
-/** The keeper freezes an armed guest this long after the last confirmed renewal was sent. */
+/**
+ * A guest's keeper process freezes a guest with automatic failover this long after the last confirmed renewal of its
+ * lease was sent.
+ */
 export const LEASE_MS = 8_000
 /**
  * Without a confirmed lease renewal for this long the host disarms the VM. The rest of the lease is for an election and
@@ -616,14 +643,17 @@ assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
  * can disarm first.
  */
 export const TAKE_LED_MS = 3_000
-/** For how long all conditions must hold before a VM is armed, so that a flapping link does not fill the log. */
+/**
+ * For how long all conditions must hold before a VM is armed for automatic failover, so that a flapping link does not
+ * fill the log.
+ */
 export const ARM_AFTER_MS = 3_000
 /**
- * A copy that is behind, or a VM that is not armed, is a problem after this long. After a start or a move both
- * conditions normally end sooner.
+ * A synchronous copy that is behind, or a VM whose automatic failover is not armed, is a problem after this long. After
+ * a start or a move both conditions normally end sooner.
  */
 export const COPY_FAULT_MS = 10_000
-/** How long a peer that stops waits until its VMs are disarmed. */
+/** How long a peer that stops waits until the automatic failover of its VMs is disarmed. */
 export const DISARM_STOP_MS = 5_000
 /** How long `status` reports a takeover, so that a takeover at night is still shown the next day. */
 export const TAKEOVER_NOTICE_MS = 86_400_000
@@ -809,7 +839,10 @@ assert(CONFIRMATIONS_MAX < WATCHERS)
 export const LOST_MS = 3_600_000
 /** The most member updates in one message, so that they fit in one packet. */
 export const NEWS_MAX = 8
-/** The most packed member updates in one message. Updates about 2,048 peers then arrive within seconds, at 70 KB/s. */
+/**
+ * The most SWIM member updates in their compact form in one message. Updates about 2,048 peers then arrive within
+ * seconds, at 70 KB/s.
+ */
 export const PACKED_NEWS_MAX = 448
 export const MEMBERSHIP_BYTES_MAX = 8 * 1024
 
@@ -870,8 +903,8 @@ export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
  */
 export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
 /**
- * The most signers of a host, enough for a team, its pipeline, and keys that are being replaced. The mesh's log has
- * them for each peer.
+ * The most signers of a host (the keys that may sign requests to it), enough for a team, its pipeline, and keys that
+ * are being replaced. The mesh's log has them for each peer.
  */
 export const SIGNERS_MAX = 16
 /**
@@ -907,7 +940,10 @@ export const SPEED_TEST_BYTES = 16 * 1024 ** 2
 export const SPEED_TEST_MS = 2_500
 /** The interval between the heartbeats of a migration stream's destination. */
 export const MIGRATION_STREAM_BEAT_MS = 1_000
-/** After this long without a heartbeat the source opens another channel. That detects a cut link sooner than TCP does. */
+/**
+ * After this long without a heartbeat the source of a migration stream opens another channel. That detects a cut link
+ * sooner than TCP does.
+ */
 export const MIGRATION_STREAM_SILENCE_MS = 4_000
 assert(MIGRATION_STREAM_BEAT_MS * 3 < MIGRATION_STREAM_SILENCE_MS)
 /** The first delay between attempts to open the channel of a migration stream. The delay doubles each time. */

@@ -14,7 +14,7 @@ const pairNumber = integer(0, 2 ** 48)
 export const siteGeneration = integer(0, 2 ** 40)
 
 export const PAIR_TERMS = {
-  /** The VM's epoch. Under a later epoch the copy counts as behind, whatever `state` says. */
+  /** The VM's epoch. Under a later epoch the standby's copy counts as behind, whatever `state` says. */
   epoch,
   /** The version of this record. A higher number replaces it, so a late proposal has no effect. */
   n: pairNumber,
@@ -27,8 +27,8 @@ export const PAIR_TERMS = {
 }
 
 /**
- * A pair as the site's log stores it. `generation` is the log's generation when the record was set. A record of another
- * generation allows no takeover.
+ * A VM's pair of host and standby, as the site's log stores it. `generation` is the log's generation when the record
+ * was set. A record of another generation allows no takeover.
  */
 export const pair = record({ ...PAIR_TERMS, generation: siteGeneration })
 export type Pair = Of<typeof pair>
@@ -43,5 +43,5 @@ export type Pair = Of<typeof pair>
  */
 export const COPY_STATES = ['out-of-sync', 'armed', 'in-sync', 'disarming', 'catching-up', 'off'] as const
 
-/** Identifies one period during which a VM was armed. */
+/** Identifies one period during which a VM was armed for automatic failover. */
 export const ARMING = { epoch, n: pairNumber }

@@ -73,7 +73,7 @@ const ROWS = {
     () => 'is unreachable',
   ),
   'no-hypervisor': row(() => 'cannot run guests: it has no hypervisor'),
-  // Only earlier versions send this phrase.
+  // Only earlier versions send this reason.
   'driver-not-known': row(() => 'has yet to find out by what it runs guests'),
   'other-driver': row<{ readonly driver: string; readonly wanted: string }>(
     ({ driver, wanted }) => `runs guests by ${driver}, not by ${wanted}`,
@@ -150,10 +150,10 @@ type Rows = typeof ROWS
 export type Phrase = {
   [K in keyof Rows]: { readonly say: K } & (Rows[K] extends Row<infer P> ? P : never)
 }[keyof Rows]
-/** A reason as a phrase, or as free text from a person or from a program on the host. */
+/** A reason as a phrase (a code with parameters), or as free text from a person or from a program on the host. */
 export type Words = string | Phrase
 
-/** A value with text in place of phrases. */
+/** A value with text in place of its phrases, which are reasons in the form of a code with parameters. */
 export type Spelled<T> = T extends Phrase
   ? string
   : T extends readonly (infer E)[]
@@ -166,8 +166,8 @@ const isPhrase = (value: object): value is Phrase =>
   'say' in value && typeof value.say === 'string' && Object.hasOwn(ROWS, value.say)
 
 /**
- * Replaces the phrases in a value by text. With `stored` it uses the text of the first release, for groups that store
- * no codes.
+ * Replaces the phrases (coded reasons) in a value by text. With `stored` it uses the text of the first release, for
+ * groups that store no codes.
  */
 export function spelled<T>(value: T, stored = false): Spelled<T> {
   return spell(value, stored) as Spelled<T>
@@ -189,7 +189,7 @@ function spell(value: unknown, stored: boolean): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, spell(each, stored)]))
 }
 
-/** Reads a stored reason, which is free text or the JSON of a phrase. */
+/** Reads a stored reason, which is free text or the JSON of a code with parameters. */
 export function heard(text: string): Words {
   if (!text.startsWith('{"say":')) return text
   try {

@@ -83,8 +83,8 @@ export const point = record({
    */
   chains: optional(list(list(diskImage, DELTAS_MAX + 1), DISKS_MAX)),
   /**
-   * The deltas since an earlier point. The VM's host keeps them for the holders of replicas, even after the point is
-   * resolved.
+   * The deltas since an earlier point. The VM's host keeps them for the holders of replicas, even after the point's
+   * deltas are hashed into whole images.
    */
   step: optional(step),
 })
@@ -163,7 +163,10 @@ export function withoutDeltas({ chains: _chains, step: _step, ...rest }: Point):
   return rest
 }
 
-/** Returns all images of a point, or of disks with their origin. */
+/**
+ * Returns all images of a recovery point, or of a VM's disks together with its `origin`, the record of the point that
+ * they are made from.
+ */
 export function contentOf(disks: DiskState, rest: Attached & Pick<Point, 'chains' | 'step'> = {}): DiskState {
   const deltas = [...(rest.chains ?? []).flat(), ...(rest.step?.deltas ?? [])]
   return [
@@ -177,7 +180,7 @@ export function contentOf(disks: DiskState, rest: Attached & Pick<Point, 'chains
 export const comparePoints = (a: Pick<Point, 'epoch' | 'number'>, b: typeof a): number =>
   compareEpochs(a.epoch, b.epoch) || a.number - b.number
 
-/** Returns the lineage of a state that follows this point. */
+/** Returns the lineage (the ancestor snapshots) of a VM's state that follows this recovery point. */
 export const lineageAfter = (
   before:
     | { readonly id: string; readonly lineage: readonly string[]; readonly snapshot?: string | undefined }

@@ -9,10 +9,10 @@ import { DISKS_MAX, IMAGE_BYTES_MAX, POINT_DESCRIPTION_MAX, SPEC_BYTES_MAX } fro
 import { integer, list, type Of, optional, record, text } from './shape.ts'
 
 export const renewal = record({
-  /** The id of the renewal, and also of the snapshot that is made before it. */
+  /** The id of the renewal (a replacement of some of a VM's disks), and also of the snapshot that is made before it. */
   id: ulid,
   description: text(POINT_DESCRIPTION_MAX),
-  /** The VM's spec before the renewal, which is stored with the snapshot. */
+  /** The VM's spec before its disks are replaced, which is stored with the snapshot that is made first. */
   was: text(SPEC_BYTES_MAX),
   disks: list(
     record({ slot: integer(0, DISKS_MAX - 1), image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }),

@@ -217,7 +217,7 @@ export function tagged<V extends Variants>(variants: V): Shape<TaggedOf<V>> {
     const { shape, fill } = row
     if (fill !== undefined) return fill({ kind }, value, at, level) as TaggedOf<V>
     const read = shape(value, at, level)
-    // The kind was added with a feature, and the reader is below its level.
+    // This `kind` of the union is newer than the reader's feature level, so it counts as unknown.
     if (read === undefined) return other(at, kind)
     return { kind, ...read } as TaggedOf<V>
   }

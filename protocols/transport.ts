@@ -50,8 +50,8 @@ export type Transport = {
   allow(peers: ReadonlyMap<PeerId, readonly string[]>): void
 
   /**
-   * Sets the removed peers. When one of them connects, it is sent its frame under `protocol`, at most once in
-   * REMOVAL_NOTICE_AGAIN_MS, and then disconnected like every stranger.
+   * Sets the removed peers. When one of them connects, it is sent its removal notice under `protocol`, at most once in
+   * REMOVAL_NOTICE_AGAIN_MS, and then disconnected like every peer that is not admitted.
    */
   part(protocol: string, removalNotices: ReadonlyMap<PeerId, Uint8Array>): void
 

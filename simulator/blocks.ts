@@ -1,6 +1,6 @@
 /**
- * Fakes of the block lists and of the block workers, in memory and on virtual time. A crash loses drafts and keeps
- * finished lists.
+ * Fakes of the block lists and of the block workers, in memory and on virtual time. A crash loses unfinished lists and
+ * keeps finished lists.
  */
 import { constants, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../protocols/errors.ts'

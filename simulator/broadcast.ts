@@ -66,8 +66,8 @@ export class SimBroadcast implements Broadcast {
     const self = this.#transport.self
     for (const to of this.#network.topics.neighbours(message.topic, self)) {
       const connection = this.#transport.connectionTo(to)
-      // A neighbour that already has the message from another peer gets it again, because a real sender would not know
-      // that.
+      // A gossip neighbour that already has the message from another peer gets it again, because a real sender would
+      // not know that.
       if (connection === undefined || to === from || to === message.author) continue
       const end = connection.dialler.port.peer === self ? connection.dialler : connection.listener
       connection.carry(end, message.frame.length + ENVELOPE_BYTES, false, 'digests', () =>

@@ -35,7 +35,7 @@ export class Turnstile {
       this.#waiting.shift()
       take(buckets, next.bytes, nowMs)
       next.run()
-      // `run` may have called `pass`, which has sent the rest.
+      // `run` may have called `pass`, which has then processed the rest of the queue.
       if (this.#waits) return
     }
   }

@@ -255,7 +255,7 @@ export class Cluster {
   join(host: SimHost, by: SimHost, done: () => void, attempts: JoinAttempts = { unanswered: [] }): void {
     const again = (now = attempts): void =>
       void this.world.after(AGAIN_MS, () => this.join(host, by, done, now))
-    // If new sites are limited, a host can join a site only with a token that names that site.
+    // If the mesh gives new sites only limited trust, a host can join a site only with a token that names that site.
     const named = by.node?.context.agreement.mesh.state.newSites === undefined ? '' : host.terms.site
     this.ask<{ token: string }>(by, 'token.create', { site: named, expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()

@@ -58,7 +58,7 @@ export type Disk = {
   readonly written: Map<number, Uint8Array>
   /** For a disk that `change` has made, the images that `madeFrom` reports instead of the disk's base. */
   readonly standsFor?: readonly string[]
-  /** The id of the newest renewal of the VM's disks. */
+  /** The id of the newest renewal, a request to replace disks, that was applied to the VM. */
   readonly renewal?: string | undefined
   label?: DiskLabel | undefined
   /** The image of the disk's content at its last merge. The disk needs this image instead of `base`. */
@@ -88,7 +88,7 @@ type Folder = {
   readonly origins: Map<VmId, string | undefined>
   /** UEFI variables, compressed. */
   readonly variables: Map<VmId, Uint8Array>
-  /** VMs with their disks in the pool. */
+  /** The VMs whose disks are in the host's storage pool. */
   readonly pooled: Set<VmId>
   /** The disks of the VMs in the pool, while the pool is unmounted. */
   readonly hidden: Map<VmId, Disk[]>
@@ -135,7 +135,7 @@ type Shelf = Folder & {
   isFull: boolean
   /** The failure of writes while the file system is read-only. No disk can then be made or written. */
   readOnly?: Failure | undefined
-  /** A disk that is written is merged this often. */
+  /** The interval at which a disk's new writes are merged into its base. */
   mergeMs: number
   /** How many disks of VMs, and of synchronous copies, have been merged. */
   readonly merges: { vms: number; copies: number }
@@ -387,7 +387,7 @@ export class SimDisks implements Disks {
   }
 
   /**
-   * Merges one disk.
+   * Merges one disk's writes into its base.
    * @param isThere Returns false once the disk was deleted, archived or replaced, which ends the merge.
    * @returns Whether the disk was merged.
    */

@@ -1,6 +1,7 @@
 /**
- * A fake of live moves, in which a guest's whole memory is its count. The machines at both ends are the hypervisors'
- * (hypervisor.ts); the count crosses the simulated network, which may be cut at any moment.
+ * A fake of live moves, in which a guest's whole memory is its count, the number that it keeps incrementing. The
+ * machines at both ends are the hypervisors' (hypervisor.ts); the count crosses the simulated network, which may be cut
+ * at any moment.
  *
  *   source        hello ─▶ waits MEMORY_MS, pauses the guest ─▶ count ─▶ done on `held`
  *   destination   ◀─ ready, when it has the machine of that attempt          ◀─ held
@@ -25,7 +26,10 @@ const PROTOCOL = '/sim/guest/1'
  * meanwhile.
  */
 const MEMORY_MS = { min: 50, max: 8_000 }
-/** The longest time that the destination takes to load the count. It varies, so that the offer arrives before or after the load. */
+/**
+ * The longest time that the destination takes to load the guest's memory, which is only a counter. It varies, so that
+ * the source's offer of the VM arrives before or after the load.
+ */
 const LOAD_MS_MAX = 40
 const EARLY_SHARE = 0.8
 /** The progress that every transfer reports. The figures are arbitrary. */

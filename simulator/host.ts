@@ -62,7 +62,7 @@ import { SimRouters } from './routers.ts'
 import { loadAtOnce } from './features.ts'
 import type { SimUpgrades } from './upgrades.ts'
 
-/** The time to write and sync the mark, which is a small file. */
+/** The time to write and sync the mark, a small file outside the data folder that reveals a restored or copied folder. */
 const MARK_MS = 3
 /** The CPU time that a peer needs before it gets to a timer or message: mostly little, and now and then much. */
 const WORK = { usualMs: 3, longMs: 200, longShare: 0.01 }
@@ -318,8 +318,8 @@ export class SimHost {
   }
 
   /**
-   * Whether the mark outside the folder was raised since the backup. The mark is written a little later than the state
-   * it stands for.
+   * Returns whether the mark, the file that reveals a restored data folder, has advanced since the backup. The mark is
+   * written a little later than the state it stands for.
    */
   isOutdated(backup: ReadonlyMap<string, Uint8Array>): boolean {
     const recovered = (prefix: string): [string, Uint8Array][] =>
@@ -327,7 +327,7 @@ export class SimHost {
     return (bindingIn({ recovered })?.counter ?? 0) < (this.#mark?.counter ?? 0)
   }
 
-  /** Restores a backup under a stopped peer. The mark outside the folder stays. */
+  /** Restores a backup under a stopped peer. The mark file outside the data folder, which reveals such a restore, stays. */
   restore(backup: ReadonlyMap<string, Uint8Array>): void {
     if (this.node !== undefined) throw new Error(`${this.terms.name} runs`)
     this.#world.record(`host ${this.terms.name}: its store is put back`)
@@ -561,8 +561,8 @@ export class SimHost {
   }
 
   /**
-   * Returns the port for the mark outside the data folder. The mark is on a separate disk, which faults of the store's
-   * disk do not affect.
+   * Returns the port for the mark, the file that reveals a restored or copied data folder. The mark is on a separate
+   * disk, which faults of the store's disk do not affect.
    */
   #outside(life: Life): MarkPort {
     return {

@@ -31,7 +31,7 @@ import type { Reason } from '../protocols/causes.ts'
 export const COUNT_MS = 100
 /** The number of a guest's runs whose lines the serial log keeps. The real serial log keeps 64 KiB. */
 const SESSIONS_MAX = 16
-/** The most lines that fit into 64 KiB, at 32 bytes each. */
+/** The most lines that fit into the serial log's 64 KiB, at 32 bytes each. */
 const LINES_MAX = 2_048
 
 type Ended = Extract<MachineEvent, { kind: 'exited' }>
@@ -44,7 +44,7 @@ export type SimTimes = {
    * `inspect`, so that `inspect` misses no guest.
    */
   readonly spawnMs: Ms
-  /** The time from the start of the guest's process to its first count. */
+  /** The time from the start of the guest's process until the guest first increments its counter. */
   readonly bootMs: Ms
   readonly powerOffMs: Ms
   readonly killMs: Ms
@@ -71,7 +71,7 @@ type Guest = {
   state: 'spawning' | 'running' | 'awaiting' | 'held'
   /** The id of the move by which the guest arrived, until the guest is woken. */
   arrived: string | undefined
-  /** The time at which the guest begins to count. */
+  /** The time at which the guest has booted and begins to increment its counter. */
   bootedMs: number
   /** The count that was on the guest's disk when the guest booted. */
   base: number
@@ -419,7 +419,7 @@ export class SimHypervisor implements Guests {
   }
 
   /**
-   * Loads an arriving guest's count and last disk writes, and holds the guest.
+   * Loads an arriving guest's counter and last disk writes, and keeps the guest paused (`held`).
    * @returns Whether a machine was waiting for the guest.
    */
   load(vm: VmId, m: string, count: number, late: LateWrites): boolean {

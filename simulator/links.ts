@@ -18,7 +18,7 @@ export type LinkOptions = {
   readonly jitter: number
   /** Probability that a packet between two sites is lost. */
   readonly loss: number
-  /** Lost frames are dropped, as by a datagram transport, not delayed. */
+  /** Whether lost frames are dropped, as by a datagram transport, instead of delayed by a retransmission. */
   readonly drops: boolean
   readonly uplinkMbit: number
   readonly lanMbit: number

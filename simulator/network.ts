@@ -231,7 +231,10 @@ export class SimNetwork {
     for (const connection of this.#connections) connection.checkPath()
   }
 
-  /** Checks only the connections between two hosts. Cutting 200 hosts off calls this 20,000 times, too often for `#look`. */
+  /**
+   * Checks only the connections between two hosts. Cutting 200 hosts off calls this 20,000 times, too often to check
+   * all connections with `#look`.
+   */
   #lookBetween(a: PeerId, b: PeerId): void {
     const isEnd = ({ port }: End): boolean => port.peer === a || port.peer === b
     for (const connection of this.#connections)

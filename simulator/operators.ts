@@ -251,7 +251,7 @@ export class Operators {
       group: 'vms',
       subject: `${name} wanted`,
       what: `${name} ${wanted}`,
-      // Whether the VM exists depends on its creation and deletion, which are writes of their own.
+      // A missing VM passes this check, because its creation and deletion are checked as separate writes.
       holds: (all) => !all.has(name) || all.get(name)?.wanted === wanted,
     })
     const method = wanted === 'running' ? 'vm.start' : 'vm.stop'

@@ -35,8 +35,8 @@ type Held = Pick<Copy, 'id' | 'point' | 'vm'> & {
   whole: Disk[]
   variables?: Uint8Array
   /**
-   * The disks that receive writes while the copy is open. They replace the consistent disks `whole` when the session is
-   * settled.
+   * The disks that receive writes while the standby copy is open. They replace the consistent disks `whole` when the
+   * session is settled.
    */
   open: { readonly session: string; readonly disks: Disk[] } | undefined
 }
@@ -57,14 +57,17 @@ export class SimPairing {
   isAsleep = false
   /** The ids of the copies that have become the disks of a VM. */
   readonly promoted = new Set<string>()
-  /** How many of the promoted copies had been merged. */
+  /** The number of standby copies that had their writes merged into their base before they became a VM's disks. */
   promotedAfterMerge = 0
   readonly #world: World
   readonly #host: Host
   readonly #lan: Lan
   #mounted = new Map<VmId, Held>()
   readonly #ties = new Map<VmId, Tie>()
-  /** The copy for which each VM's writes are tracked. An entry is valid only while the VM still has the listed disks. */
+  /**
+   * The standby copy for which each VM's writes are tracked. An entry is valid only while the VM still has the listed
+   * disks.
+   */
   readonly #tracks = new Map<VmId, { readonly copy: string; readonly disks: readonly Disk[] }>()
   readonly #fences = new Map<VmId, Timer>()
   #changed: (vm: VmId) => void = () => {}
@@ -92,7 +95,7 @@ export class SimPairing {
   of(life: Life): Pairing {
     const later = <T>(done: Done<T>, run: () => Outcome<T>): void =>
       void life.clock.after(CHANGE_MS, () => done(run()))
-    // A catch-up that the previous peer process was driving has ended with that process.
+    // A standby copy's catch-up that the previous peer process was driving has ended with that process.
     for (const tie of this.#ties.values()) if (tie.state === 'catching-up') tie.state = 'broken'
     return { links: this.#links(life, later), copies: this.#copiesOf(life.clock, later) }
   }
@@ -101,7 +104,7 @@ export class SimPairing {
     for (const copy of this.#copies.values()) copy.open = undefined
   }
 
-  /** Hides all copies, as `SimDisks.unmount` hides disks. Returns a function that brings them back. */
+  /** Hides all standby copies, as `SimDisks.unmount` hides disks. Returns a function that brings them back. */
   unmount(): () => void {
     const copies = this.#mounted
     this.#mounted = new Map()

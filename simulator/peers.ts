@@ -25,8 +25,8 @@ type PeersTotal = {
 }
 
 /**
- * The batch size from which every situation of a scenario must have been reached. A smaller batch may miss a situation
- * by chance.
+ * The batch size from which every situation that a scenario is meant to cover must have been reached. A smaller batch
+ * may miss a situation by chance.
  */
 const MOMENTS_AFTER_SEEDS = 20
 

@@ -4,7 +4,7 @@
  * begins only shortly before the limit.
  */
 
-/** The number of events before the limit for which a stack trace is captured. */
+/** A stack trace is captured for this many events before the limit on events at one virtual time is reached. */
 const NOTED = 1_000
 const SHOWN = 3
 /** Matches the files through which every event is scheduled. Their stack frames do not show an event's origin. */

@@ -31,7 +31,7 @@ export type Exchange = {
 /** A running command, with the number of its calls that are waiting for the simulation. */
 type Running = { waits: number; readonly exchanges: Exchange[] }
 
-/** The end of a wait is noticed within this many virtual ms. */
+/** A command that waits for the simulation resumes within this many virtual ms after its wait has ended. */
 const STEP_MS = 2
 /** The commands' working directory as peers see it. It replaces the real directory, whose name differs in each run. */
 const FOLDER = '/nonexistent/operator'

@@ -73,7 +73,8 @@ export class SimTunnelDevices {
           return ok(this.key === undefined ? undefined : { key: this.key, port: PORT })
         }),
       probe: (to, probe) => this.#probe(to, probe),
-      // Nothing needs to be delivered, because `#passes` decides which packets get through on the mesh path.
+      // Nothing needs to be delivered, because `#passes` decides which packets get through a tunnel that runs over the
+      // peers' own connection (the `mesh` path).
       deliver: () => {},
       guestBytes: (done) => later(done, () => ok(new Map(this.#guests))),
       wires: (done) =>

@@ -69,7 +69,7 @@ export class SimUpgrades {
     return this.#defects.get(this.installed.current) ?? this.#defects.get(this.installed.config)
   }
 
-  /** Whether the host has power and is trying out a revision, in which case its peer may be down. */
+  /** Whether the host has power and is trying out an upgrade, in which case its peer may be down. */
   get hasPowerInTrial(): boolean {
     return !this.#isDown && this.record.trial !== undefined
   }

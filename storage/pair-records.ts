@@ -15,16 +15,16 @@ import { boolean, integer, type Of, optional, record } from '../protocols/shape.
 const incarnation = integer(0, 2 ** 40)
 
 /**
- * The record `pair/<vm>`: the newest state of the pair that the VM's host has set. The site's log may not have that
- * state yet.
+ * The record `pair/<vm>`: the newest state of the VM's pairing with its standby that the VM's host has set. The site's
+ * log may not have that state yet.
  */
 const pairNoteShape = record({
   vm: vmId,
   ...PAIR_TERMS,
   incarnation,
   /**
-   * The lease of an armed VM. The host records it before it proposes to arm the VM, and keeps it until it is certain
-   * that this arming cannot lead to a takeover.
+   * The lease of a VM that is armed for automatic takeover by its standby. The host records it before it proposes to
+   * arm the VM, and keeps it until it is certain that this arming cannot lead to a takeover.
    */
   lease: optional(record({ ...ARMING, generation: siteGeneration, standby: peerId })),
 })
@@ -37,15 +37,16 @@ const standbyNoteShape = record({
   epoch,
   incarnation,
   /**
-   * The generation and index of the site's log when the copy was last opened. An older state of that log never ends the
-   * copy.
+   * The generation and index of the site's log when the VM's synchronous copy was last opened. An older state of that
+   * log never ends the copy.
    */
   generation: siteGeneration,
   index: integer(0, 2 ** 52),
   /**
-   * The latest arming of the VM up to which this host refuses to renew leases. If `takes` is set, this host may have
-   * proposed a takeover from that copy. Otherwise it has promised never to propose a takeover. `isWaived` means that it
-   * had made that promise, and the takeover was forced.
+   * An arming turns on automatic takeover of the VM. This standby refuses to renew leases for the arming recorded here,
+   * and for all earlier armings. If `takes` is set, this host may have proposed a takeover from the copy that `takes`
+   * names. Otherwise it has promised never to propose a takeover. `isWaived` means that it had made that promise, and
+   * the takeover was forced.
    */
   bar: optional(
     record({ ...ARMING, generation: siteGeneration, takes: optional(ulid), isWaived: optional(boolean) }),

@@ -84,7 +84,7 @@ export type Salvage = {
   readonly snapshot: Snapshot
   /** The entries after the snapshot, up to the first entry that is damaged or missing. */
   readonly entries: readonly Entry[]
-  /** Whether no entry is missing. */
+  /** Whether the salvaged Raft log has all of its entries. */
   readonly isWhole: boolean
   /** The highest term that the log can have had. */
   readonly term: number

@@ -143,8 +143,8 @@ const promiseShape = record({
   m: optional(ulid),
   disks: diskState,
   /**
-   * The generation of the deciding group in which the move `m` was offered. It is 0 or absent for the first generation,
-   * for offers in several generations, or if it is unknown.
+   * The generation that the Raft group which decides the move `m` had when the source offered the VM. It is 0 or absent
+   * for the first generation, for offers in several generations, or if it is unknown.
    */
   generation: optional(integer(0, 2 ** 40)),
   /** The destination of the move `m`. It is recorded here because the log that names it may be lost. */
@@ -220,7 +220,7 @@ const heldShape = record({
   missing: integer(0, 2 ** 32),
   /** The disk space that the image's chunks take. */
   bytes: integer(0, 2 ** 52),
-  /** The size of the chunk store at the time of the count. */
+  /** The size of the chunk store when the image's chunks were last counted. */
   storeBytes: integer(0, 2 ** 52),
 })
 export type HeldImage = Of<typeof heldShape>
@@ -313,12 +313,18 @@ const replacedShape = record({
   incarnation: integer(1, 2 ** 40),
   atMs: integer(0, 2 ** 48),
   floors: record({ mesh: integer(0, 2 ** 52), site: integer(0, 2 ** 52) }),
-  /** Whether the VMs that were moving at the time of the replacement have been marked as unconfirmed (`doubted`) yet. */
+  /** Whether the VMs that were moving at the time of `peer replace` have been marked as unconfirmed (`doubted`) yet. */
   moves: oneOf('unknown', 'doubted'),
   generations: optional(record({ mesh: integer(0, 2 ** 52), site: integer(0, 2 ** 52) })),
-  /** Whether the folder was as new as its mark, which means that it was moved and not restored from a backup. */
+  /**
+   * Whether the data folder was as new as the mark file outside it, which means that the folder was moved and not
+   * restored from a backup.
+   */
   newest: optional(boolean),
-  /** For each group, whether its log has shown this peer every VM that the peer took before the replacement. */
+  /**
+   * For each group, whether its log has shown this peer every VM that the peer took over before `peer replace` resumed
+   * its data folder.
+   */
   complete: optional(record({ mesh: boolean, site: boolean })),
 })
 export type Replaced = Of<typeof replacedShape>
@@ -335,8 +341,8 @@ export function replacedIn(store: Pick<Store, 'recovered'>): Replaced | undefine
 }
 
 /**
- * Returns the write of the record `doubt/<vm>`: the VM's grant came with a replaced data folder, and its group has not
- * confirmed the grant since.
+ * Returns the write of the record `doubt/<vm>`: the VM's grant came with a data folder that `peer replace` resumed, and
+ * its group has not confirmed the grant since.
  */
 export const unconfirmedOp = (vm: string): Op => ({
   kind: 'put',

@@ -32,8 +32,8 @@ const SEAL = key('meta', 'seal')
 const BOOTS = key('meta', 'boots')
 const IDENTITY = key('meta', 'identity')
 /**
- * The key of the store's format version. The seal leaves it out, because LevelDB's adapter reads it before anything
- * else, and refuses a changed value.
+ * The key of the store's format version. The seal (the digest over the store's records) leaves it out, because
+ * LevelDB's adapter reads it before anything else, and refuses a changed value.
  */
 const FORMAT = key('meta', 'format')
 
@@ -67,11 +67,11 @@ const sealRecord = codec('seal', sealShape)
 export const resealOp: Op = { kind: 'del', key: SEAL }
 
 export type CoveredBatch = {
-  /** The batch with checksums, and with the seal if one is due. */
+  /** The batch with checksums, and with a new seal (the digest over the store's records) if one is due. */
   readonly ops: readonly Op[]
   /**
-   * Whether the batch changes sealed records, and so must be synced. Otherwise a power cut could lose it but keep a
-   * later batch with a later seal.
+   * Whether the batch changes records that the seal (the store's integrity digest) covers, and so must be synced.
+   * Otherwise a power cut could lose it but keep a later batch with a later seal.
    */
   readonly isSealed: boolean
   /** Call this once the batch is written, before passing the next batch to `cover`. */
@@ -200,7 +200,7 @@ export class Seal {
     return { ops, isSealed: true, written }
   }
 
-  /** Compares the records with the seal, as the table at the top says. */
+  /** Compares the records with the counts and digests in the seal, as the table at the top of this file says. */
   #compare(seal: ReturnType<typeof sealIn>, boots: number): Damage[] {
     if (seal === undefined) return []
     if (seal === 'damaged') return [{ kind: 'changed', keys: SEAL }]

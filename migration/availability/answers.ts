@@ -52,7 +52,7 @@ export function answerAvailability({
   clock,
   mayRead = () => true,
 }: AvailabilityPorts): void {
-  // The unit of the allowance is one chunk to look up.
+  // The rate limit of each peer, counted in chunks to look up.
   const allowance = new Allowance({
     atOnce: AVAILABILITY_CHUNKS_AT_ONCE,
     perSecond: AVAILABILITY_CHUNKS_PER_SECOND,

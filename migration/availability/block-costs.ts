@@ -159,7 +159,8 @@ class BlockCostEstimate {
   #findBases(first: readonly number[], done: (found: boolean | undefined) => void): void {
     this.#channel.ask({ kind: 'of', image: this.#manifest.image }, (answer) => {
       if (answer?.kind !== 'sketch') return done(undefined)
-      // The source has no sketch of the image, so this peer makes a sketch from the first fingerprints.
+      // The source has no sketch (a sample of block fingerprints) of the image, so this peer makes a sketch from the
+      // first fingerprints.
       if (answer.data.length === 0)
         return this.#print(first, (_, prints) =>
           prints.length === 0 ? done(undefined) : this.#bases.findByPrints(prints, done),
@@ -174,7 +175,10 @@ class BlockCostEstimate {
     })
   }
 
-  /** Plans how to make the chunks of each batch, as far as their fingerprints arrive in time. */
+  /**
+   * Plans which blocks of each chunk are copied locally and which are fetched, for the batches whose fingerprints
+   * arrive in time.
+   */
   #plan(
     windows: readonly (readonly number[])[],
     untilMs: number,
@@ -231,7 +235,10 @@ class BlockCostEstimate {
     this.#channel.ask({ kind: 'sample-of', bytes }, receive)
   }
 
-  /** Asks for the size of one batch after the other, until all are known, the source stops, or the time is up. */
+  /**
+   * Asks the source for the compressed size of one batch of blocks after the other, until all are known, the source
+   * stops, or the time is up.
+   */
   #askSizes(forecast: Forecast, done: () => void): void {
     const next = forecast.next()
     if (next === undefined) return done()

@@ -78,7 +78,10 @@ const MEASURED_MAX = 64
  * peers together.
  */
 const AT_ONCE = 4
-/** How long the forecast of a move waits for this peer's block lists. Older images with a list are nearly as good. */
+/**
+ * How long the forecast of a move waits for this peer's block lists. The wait is short, because older images that have
+ * a list are nearly as good to copy blocks from.
+ */
 const MOVE_LISTING_MS = 1_000
 
 export function estimateCost(
@@ -117,7 +120,7 @@ export function estimateCost(
   })
 }
 
-/** The chunks of a `Class` whose stored size one particular holder can report. */
+/** Missing chunks that the same sites hold (a `Class`), and whose stored size one particular holder can report. */
 type Part = {
   readonly of: Class
   readonly holder: Holder
@@ -125,7 +128,10 @@ type Part = {
   frameBytes: number
 }
 
-/** Finds the stored size of each part. If a part is all that its holder has, the survey has reported the size already. */
+/**
+ * Finds the stored size of each part, which is a group of missing chunks at one holder. If a part is all that its
+ * holder has, the survey has reported the size already.
+ */
 function measure(
   ports: CostEstimatePorts,
   manifest: Manifest,

@@ -90,7 +90,7 @@ export function classify(
   return { classes, nowhere }
 }
 
-/** The traffic for the chunks of a class, and how many of them are sent as blocks. */
+/** The traffic for a group of chunks that the same sites hold, and how many of them are sent as blocks. */
 export type Measured = { readonly of: Class; readonly wireBytes: number; readonly blockChunks: number }
 
 /** Returns the traffic for chunks that are sent whole. */

@@ -211,7 +211,10 @@ function eachSection(
   go(0)
 }
 
-/** Asks about a sample first, then about the chunks that a download would list, in requests of the size of a sample. */
+/**
+ * Asks a peer without the manifest which chunks it holds, by their ids. It asks about a sample first, then about the
+ * chunks that a download would list, in requests of the size of a sample.
+ */
 function askByIds(
   { transport, dice, exact }: SurveyTerms,
   { manifest, needed }: Missing,

@@ -47,7 +47,10 @@ const CANDIDATES_MAX = 28
  * few enough.
  */
 const SAMPLES_MIN = 4
-/** At its usual level zstd searches only the last MiB of a dictionary. Both ends would read and unpack the rest in vain. */
+/**
+ * At its usual level zstd searches only the last MiB of a dictionary. With a larger dictionary, the source and the
+ * downloader would read and unpack the rest in vain.
+ */
 const USUAL_DICTIONARY_BYTES = 1024 ** 2
 /**
  * The size of the cache of unpacked base chunks. It can be small, because copied blocks come in runs, from few chunks
@@ -101,7 +104,7 @@ export class Bases {
     this.#target = target
   }
 
-  /** Returns whether any local image other than `target` can serve as a base. */
+  /** Returns whether any local image other than `target` can serve as a base, from which a download copies blocks. */
   static haveLists({ lists, unlisted }: Blocks, target: ImageId): boolean {
     const isOther = (image: ImageId): boolean => image !== target
     return lists.list().some(isOther) || unlisted?.().some(isOther) === true
@@ -184,7 +187,8 @@ export class Bases {
       const first = next * LIST_PART_BLOCKS
       if (first * BLOCK_BYTES >= manifest.bytes) return readCopy(base + 1, 0)
       this.#ports.lists.read(manifest.image, first, LIST_PART_BLOCKS, (list) => {
-        // The list was removed or is damaged. The plan remains valid, because each assembled chunk is verified.
+        // The base's block list was removed or is damaged. The plan remains valid, because each assembled chunk is
+        // verified.
         if (!list.ok) return readCopy(base + 1, 0)
         seek(window, base, list.value, first)
         readCopy(base, next + 1)

@@ -18,7 +18,7 @@ import type { Plan } from './wanted-blocks.ts'
 
 export type Planned = { readonly index: number; readonly chunkBytes: number; readonly plan: Plan }
 
-/** A chunk of a base, by its index in the image. */
+/** A chunk of a similar local image (a base), by its index in that image. */
 export type BaseChunk = { readonly base: number; readonly index: number }
 
 export type Batch = {

@@ -1,5 +1,6 @@
 /**
- * Assembles chunks from blocks of bases and from literals, and verifies each against its id.
+ * Assembles chunks from blocks of similar local images (bases) and from downloaded blocks (literals), and verifies each
+ * against its id.
  *
  *   add(chunk, its literals) ──▶ queued ──▶ reading its copies ──▶ sealing ──▶ assembled | failed
  *

@@ -1,6 +1,7 @@
 /**
- * Receives one batch: unpacks its delta as parts arrive, and passes on each chunk as soon as its literals are complete.
- * So a lost connection costs only the incomplete chunks, although one frame contains many.
+ * Receives one batch of missing blocks (literals): unpacks its zstd frame as parts arrive, and passes on each chunk as
+ * soon as its literals are complete. So a lost connection costs only the incomplete chunks, although one frame contains
+ * many.
  */
 import { CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
 import type { BlockWork, StoredChunk, DeltaDecoder } from '../../storage/images/block-work.ts'
@@ -26,7 +27,7 @@ export class Delivery {
   readonly #parts: Part[] = []
   #unpress: DeltaDecoder | undefined
   #isUnpacking = false
-  /** Unpacked literals that are not passed on yet. */
+  /** Received blocks that are unpacked, but not yet passed on to be assembled into chunks. */
   #literals: Uint8Array[] = []
   #literalBytes = 0
   #next = 0

@@ -13,7 +13,7 @@ import { LEVELS, type LinkRate } from './cost-benefit.ts'
 const MIB = 1024 ** 2
 /** How many times longer a source takes to compress a batch at the hard zstd level than at the usual level. */
 const HARD_FACTOR = 3
-/** The assumed compression time at the hard level until the source is measured. It is the speed of a recent server. */
+/** The assumed compression time at the high zstd level until the source is measured. It is the speed of a recent server. */
 const FIRST_MS_PER_BYTE = 30 / MIB
 /** The smallest batch from which the source's speed is measured. The time of a smaller batch is mostly a round trip. */
 const MEASURED_BYTES_MIN = 4 * MIB
@@ -27,7 +27,7 @@ export type AskedBatch = { readonly atMs: number; readonly level: number; readon
 export class DeltaPace {
   readonly #rate: LinkRate
   #hardMsPerByte = FIRST_MS_PER_BYTE
-  /** The compression ratio of the last batch: its bytes on the wire divided by the bytes of its literals. */
+  /** The compression ratio of the last batch: its bytes on the wire divided by the uncompressed size of its blocks. */
   #wireShare = 0
 
   constructor(rate: LinkRate) {

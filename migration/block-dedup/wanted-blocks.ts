@@ -26,7 +26,10 @@ type Window = {
   missing: number
 }
 
-/** Blocks [at, at + count) of a chunk are blocks [place, place + count) of a base's list. */
+/**
+ * Blocks [at, at + count) of a chunk are blocks [place, place + count) in the block list of a similar local image (a
+ * base).
+ */
 export type Copy = {
   readonly at: number
   readonly count: number

@@ -159,8 +159,8 @@ class TorrentFetch {
   }
 
   /**
-   * Parses metadata from other peers as strictly as a .torrent before webtorrent reads it. Its hash is verified
-   * already.
+   * Parses the torrent metadata that BitTorrent peers have sent as strictly as a .torrent before webtorrent reads it.
+   * Its hash is verified already.
    */
   #checkMetadata(torrent: Torrent): void {
     const onMetadata = torrent._onMetadata.bind(torrent)

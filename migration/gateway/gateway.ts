@@ -40,7 +40,7 @@ export type GatewayPorts = {
   readonly manifests: ManifestStore
   /** The torrent piece hashes that were computed during imports of local files. */
   readonly pieces: Pick<PieceHashes, 'of'>
-  /** Applies the rate limits of all bulk traffic. */
+  /** The traffic shaper, which applies the rate limits that all bulk transfers share. */
   readonly shaper: Pick<Shaper, 'bucketsOf' | 'wait'>
   /** Imports a local file. It is used for downloaded images that have to be converted. */
   readonly importFile: (

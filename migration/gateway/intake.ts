@@ -71,7 +71,8 @@ export class Intake {
     wanted: IntakeTerms,
     calls: ThreadCalls,
   ): Promise<Intake> {
-    // Claims the folder, because two imports of the same image would otherwise write to the same ledger.
+    // Claims the folder, because two imports of the same image would otherwise write to the same ledger of received
+    // chunks.
     await calls.call('claim', folder)
     await mkdir(folder, { recursive: true })
     const printable = withoutSecrets(source)
@@ -91,7 +92,7 @@ export class Intake {
     return this.#missing === 0
   }
 
-  /** Whether the format is known, so that all chunks may be requested. */
+  /** Whether the first chunk has shown the image's format, so that all chunks may be requested. */
   get isFormatKnown(): boolean {
     return this.#sink !== undefined
   }

@@ -11,7 +11,7 @@ import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { chunkCount, HASH_BYTES } from '../../storage/images/manifest.ts'
 import { writeAt } from '../../storage/files/system/full-writes.ts'
 
-/** The file name of the ledger in an import's folder. */
+/** The name of the file in an import's folder that records the received chunks. */
 export const CHUNKS = 'chunks'
 
 const MAGIC = 'GWOUTSD1'

@@ -18,7 +18,10 @@ const NETWORKS: readonly [what: string, ranges: readonly string[]][] = [
   ['this host', ['0.0.0.0/8', '127.0.0.0/8', '::/127']],
 ]
 
-/** Returns why `to` is refused. `from` is undefined for the address that the operator named. */
+/**
+ * Returns why a request to the web server `to` is refused after a redirect from `from`. `from` is undefined for the
+ * address that the operator named.
+ */
 type Rule = (from: Hop | undefined, to: Hop) => string | undefined
 const RULES: readonly Rule[] = [
   (_, { url }) =>

@@ -87,7 +87,7 @@ export async function openStoreSink(folder: string, bytes: number, calls: Thread
   }
 }
 
-/** Removes entries whose chunks the store does not have. */
+/** Removes from the import's ledger of received chunks every chunk that the store does not have. */
 async function removeMissing(ledger: Ledger, calls: ThreadCalls): Promise<void> {
   for (let from = 0; from < ledger.chunks; from += LOOKUP_IDS) {
     const stored: { index: number; id: string }[] = []

@@ -64,7 +64,7 @@ function readerOf({ path, different }: BaseFile, chunkBytes: number) {
       }
       return file !== undefined && readSync(file, into, 0, into.length, position) === into.length
     } catch {
-      // The file is not written yet, or cannot be read. The chunk store has the block too.
+      // The base file is not written yet, or cannot be read. The chunk store has the block too.
       return false
     }
   }

@@ -67,7 +67,7 @@ function startCodec(kind: CodecKind, order: CodecOrder, read: ReadImageChunks): 
         { method, args: value as unknown[] } satisfies Call,
         transfer,
       )
-      // The answer is not kept: it may be large.
+      // This promise drops the worker's answer, so that a large answer does not stay in memory.
       newest = answer.then(
         () => {},
         () => {},

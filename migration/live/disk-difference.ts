@@ -34,7 +34,10 @@ const OPTIONS: ZstdOptions = {
  */
 const SENT_MAX = 2 ** 20
 
-/** A block of a part: its number on the disk, its bounds in the part, and where it begins in the whole block. */
+/**
+ * A block within a changed part of a disk: its number on the disk, its bounds in the part, and where it begins in the
+ * whole block.
+ */
 type Block = {
   readonly key: number
   readonly block: number

@@ -13,8 +13,8 @@ import type { PackedVersions } from '../ram/versions.ts'
 import type { Remote } from './guest-codec.ts'
 
 /**
- * The delay before the versions are compressed. That takes half a second of CPU, which should not compete with the
- * guest's start on its new host.
+ * The delay before the remembered pages of a moved guest are compressed. That takes half a second of CPU, which should
+ * not compete with the guest's start on its new host.
  */
 const PACK_AFTER_MS = 2_000
 

@@ -23,8 +23,8 @@ import type { OutgoingStream, StreamOrder } from './migration-stream.ts'
 /** The most memory that fits in one frame (migration/ram/encoder.ts). */
 const PIECE_BYTES_MAX = 960 * 1024
 /**
- * The lower bound on the target size of a piece. It is less than one read from QEMU's socket, so that on a slow link no
- * second read is queued.
+ * The lower bound on the target size of a piece of guest memory that is encoded at once. It is less than one read from
+ * QEMU's socket, so that on a slow link no second read is queued.
  */
 const PIECE_BYTES_MIN = 16 * 1024
 /**
@@ -223,7 +223,7 @@ export class Outgoing implements OutgoingStream {
     this.#isRunning = true
     try {
       const encoder = await this.#encoder
-      /** Jobs at the codec, the oldest first. */
+      /** The jobs that are being encoded and sent, oldest first. */
       const sending: Promise<void>[] = []
       for (;;) {
         this.#isLimited = !this.#sender.hasRoom

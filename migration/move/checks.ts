@@ -73,7 +73,7 @@ export function judge(watch: Watch, results: readonly string[] | undefined, nowM
 function hasFailed({ timeoutMs, startedMs }: Watch, check: Check, nowMs: number): boolean {
   if (check.failingMs === undefined) return false
   const passedMs = nowMs - startedMs
-  // A check that succeeds and fails by turns never meets the rules above, so the watch needs an end.
+  // A check that succeeds and fails by turns would never lead to a verdict, so watching the checks has a time limit.
   if (passedMs >= timeoutMs + WATCH_MS) return true
   return check.hasSucceeded ? nowMs - check.failingMs >= STEADY_MS : passedMs >= timeoutMs
 }

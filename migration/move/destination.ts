@@ -101,11 +101,14 @@ export type Destination = {
    */
   isRunning: boolean
   began?: Began | undefined
-  /** The reason why the guest did not start after the take. The caller sets it before each event. */
+  /** The reason why the guest did not start after this host took the VM. The caller sets it before each event. */
   startFailure?: string | undefined
   /** The generation of the group that owns the VM, as this host knows it. The caller sets it before each event. */
   generation?: number | undefined
-  /** The generation in which the offer arrived, or NO_GENERATION if the offer is not valid in the current generation. */
+  /**
+   * The log's generation when the source's offer of the VM arrived, or NO_GENERATION if the offer is not valid in the
+   * current generation.
+   */
   offeredIn?: number | undefined
 }
 
@@ -114,7 +117,7 @@ export type DestinationEvent =
   | { readonly kind: 'pulling'; readonly cost: Cost }
   | { readonly kind: 'pulled'; readonly cost: Cost }
   | { readonly kind: 'prepared' }
-  /** The machine waits for the guest's memory. */
+  /** A machine has started on this host and waits for the guest's memory. */
   | { readonly kind: 'awaiting'; readonly attempt: number; readonly direct?: DirectAddress | undefined }
   /** The state of a guest on this host has changed, so the awaited memory may have arrived (see `holds`). */
   | { readonly kind: 'guest-changed' }
@@ -175,8 +178,8 @@ export function startDestination(message: Order, since?: number): Destination {
 
 export function stepDestination(destination: Destination, event: DestinationEvent): DestinationEffect[] {
   const { phase } = destination
-  // A change of generation voids the offer. It stays void even if the group returns to its generation, because the
-  // source may have withdrawn it in between.
+  // A change of the log's generation voids the source's offer of the VM. It stays void even if the group returns to its
+  // generation, because the source may have withdrawn it in between.
   if (destination.offeredIn !== destination.generation) destination.offeredIn = NO_GENERATION
   switch (event.kind) {
     case 'message':
@@ -216,7 +219,8 @@ export function stepDestination(destination: Destination, event: DestinationEven
       return [progress(destination), ...take(destination)]
 
     case 'failed': {
-      // Once the take is proposed, only the log decides the outcome. An earlier failure must be reported to the source.
+      // Once this host has proposed the log entry that takes the VM, only the log decides the outcome. An earlier
+      // failure must be reported to the source.
       if (phase === 'taking' || phase === 'taken' || phase === 'dropped') return []
       // This host is at its limit of concurrent downloads, so the move waits. If the guest is already shut down, the
       // move is refused instead, so that the source restarts the guest.
@@ -257,8 +261,8 @@ export const isDown = ({ offer, phase }: Destination): boolean =>
   phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
 
 /**
- * Ends the failed download and waits for the source's next seed or offer, which restarts it. That message shows that
- * the source is reachable. Chunks that are stored already are not fetched again.
+ * Ends the failed download and waits for the source's next `seed` or `offer` message, which restarts it. That message
+ * shows that the source is reachable. Chunks that are stored already are not fetched again.
  */
 function awaitSeed(destination: Destination): DestinationEffect[] {
   const { spent, current = NO_COST } = destination
@@ -327,7 +331,8 @@ function receive(destination: Destination, message: Message): DestinationEffect[
 
     case 'offer':
       if (destination.phase === 'taken') return confirm(destination)
-      // A destination that restarted gets an offer without a seed; the download finds the chunks that are here.
+      // A destination that restarted gets an offer without an earlier `seed` message. The download then reuses the
+      // chunks that are stored already.
       if (!READY.has(destination.phase) && !isIdle(destination)) return []
       if (lacksLastWrites(destination, message))
         return refuse(
@@ -405,13 +410,19 @@ function takeHeld(destination: Destination, message: Message & { kind: 'hand-ove
   return [progress(destination), ...take(destination)]
 }
 
-/** Answers an offer that is repeated after the take, which means that the source has not heard whether the guest runs. */
+/**
+ * Answers an offer that is repeated after this host took the VM, which means that the source has not heard whether the
+ * guest runs.
+ */
 function confirm(destination: Destination): DestinationEffect[] {
   if (destination.isRunning) return [{ kind: 'send', message: running(destination) }]
   return destination.startFailure === undefined ? [] : [progress(destination)]
 }
 
-/** Until the next images are here, those of the last round save most of the download. Those of the first are the VM's base. */
+/**
+ * Switches to the images of a new pre-copy round. The previous round's images stay until the new images are fetched,
+ * because they save most of the download. The first round's images stay as the VM's base.
+ */
 function replaceSeeds(destination: Destination, images: DiskState): void {
   const { round, seeds } = destination
   destination.older = round === 0 ? [] : without(seeds, images)

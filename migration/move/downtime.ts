@@ -7,7 +7,7 @@
 import type { Began } from '../../protocols/move/messages.ts'
 
 export type Downtime = {
-  /** Sum of the pauses that are over. */
+  /** The total length of the guest's pauses that have ended. */
   endedMs: number
   /** When the present pause began; undefined while the guest runs, or would not run anyway. */
   sinceMs: number | undefined

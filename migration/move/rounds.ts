@@ -7,8 +7,8 @@ import { type DiskState, without } from '../../protocols/disk-state.ts'
 import type { Source, SourceEffect } from './source.ts'
 
 /**
- * A round of at most this size is the last. An idle server writes about as much in a few seconds, so another round
- * would not leave less.
+ * A pre-copy round that sends at most this many bytes is the last. An idle server writes about as much in a few
+ * seconds, so another round would not leave less.
  */
 const SMALL_ROUND_BYTES = 1024 ** 2
 /** The time in which an idle server changes less than SMALL_ROUND_BYTES, not counting repeated data. */

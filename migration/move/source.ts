@@ -129,7 +129,7 @@ export type Source = Costs &
     failures: number
     /**
      * Whether the guest is held on this host and all its memory was sent. After a restart, the value is recovered from
-     * the promise.
+     * this host's stored promise not to run the VM.
      */
     isMemorySent: boolean
     /** Whether this process captured `images` after the guest had stopped. */
@@ -154,7 +154,7 @@ export type Source = Costs &
      * round.
      */
     seeds: DiskState
-    /** When the capture of `seeds` began. */
+    /** The time at which the capture of the disks for the current pre-copy round began. */
     roundBeganMs?: number | undefined
     /** The number of the pre-copy round to which `seeds` belong. */
     round: number
@@ -193,21 +193,21 @@ export type Source = Costs &
     /** The generation of the group that owns the VM, as this host knows it. The caller sets it before each event. */
     generation?: number | undefined
     /**
-     * The generation in the promise on disk, or 0 if the promise names none. This move makes offers only in that
-     * generation.
+     * The log generation in this host's stored promise not to run the VM, or 0 if the promise names none. This move
+     * makes offers only in that generation.
      */
     promisedIn?: number | undefined
   }
 
 export type SourceEvent =
   | { readonly kind: 'start' }
-  /** The step is committed. */
+  /** The log entry that the move proposed for `step` is committed. */
   | { readonly kind: 'agreed'; readonly step: Step }
   | { readonly kind: 'refused'; readonly step: Step; readonly failure: Failure }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'stopped' }
   | { readonly kind: 'captured'; readonly images: DiskState }
-  /** The promise is synced to disk, and names `generation`. */
+  /** This host's promise not to run the VM is synced to disk, and names `generation`. */
   | { readonly kind: 'promised'; readonly generation?: number }
   /**
    * All memory was sent, and the guest has been held for `pausedMs`. With `isInFlight`, a `memory-acknowledged` or
@@ -256,7 +256,7 @@ export type SourceEffect =
   /** Deletes images that this move has made and has finished with. */
   | { readonly kind: 'discard'; readonly images: DiskState }
   | { readonly kind: 'promise'; readonly images: DiskState }
-  /** The move is cancelled, so the promise is void and the guest may run on this host again. */
+  /** The move is cancelled, so this host's promise not to run the VM is void, and the guest may run on this host again. */
   | { readonly kind: 'resume' }
   /** The destination has taken the VM, so this host releases its grant and its disks. */
   | { readonly kind: 'release' }
@@ -269,8 +269,8 @@ const FAILURES_MAX = 3
  */
 const PAUSES_MAX = 12
 /**
- * The timeout for the take while the guest is paused at both ends. It is short, because the guest's clients notice the
- * pause.
+ * The time within which the destination must take the VM while the guest is paused at both ends. It is short, because
+ * the guest's clients notice the pause.
  */
 const HELD_MS = 10_000
 
@@ -283,8 +283,8 @@ const CONFIRM_MS = 60_000
 const FAILING_MS = 10_000
 
 /**
- * A move that was recovered from a log or a promise. `images` is set if this host has written its promise. `withdrawn`
- * is the reason if the move must be cancelled.
+ * A move that was recovered from a log, or from this host's stored promise not to run the VM. `images` is set if this
+ * host has written its promise. `withdrawn` is the reason if the move must be cancelled.
  */
 export type Resumed = {
   readonly images: DiskState | undefined
@@ -504,8 +504,9 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
 }
 
 /**
- * Whether only the move may start or stop the guest. From the offer on the promise prevents a start. Before the stop,
- * and in a cancel without a promise, the guest may run, because it was offered to no destination.
+ * Whether only the move may start or stop the guest. Once the VM is offered, this host's promise not to run it prevents
+ * a start instead. Before the stop, and in a cancel without a promise, the guest may run, because it was offered to no
+ * destination.
  */
 export const holdsGuest = ({ phase }: Source): boolean =>
   phase === 'stopping' || phase === 'capturing' || phase === 'copying' || phase === 'promising'
@@ -533,7 +534,10 @@ export const waitsForBudget = (source: Source): boolean =>
 const mayRunHere = (source: Source): boolean =>
   !holdsGuest(source) && source.phase !== 'offering' && source.phase !== 'taken'
 
-/** Requests what the current phase waits for. */
+/**
+ * Returns the effects that request what the move's current phase waits for, such as a log entry or an answer of the
+ * destination.
+ */
 function request(source: Source): SourceEffect[] {
   const { m, vm, attempt, images, seeds, engine, wishes } = source
   const round = source.round === 0 ? {} : { round: source.round }
@@ -585,7 +589,8 @@ function request(source: Source): SourceEffect[] {
       return [{ kind: 'promise', images }]
     case 'offering':
     case 'taken': // After the take, the destination answers a repeated offer with `running`.
-      // After a recovery a cancel depends on the generation of the offer, so the promise on disk must name it first.
+      // After a recovery of the log, a cancel depends on the generation in which the VM was offered. So the promise on
+      // disk must name that generation before the offer is sent.
       if (source.phase === 'offering' && !isPromiseCurrent(source)) return [{ kind: 'promise', images }]
       return [{ kind: 'send', message: offerOf(source) }]
     case 'cancelling':
@@ -684,7 +689,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       source.direct = message.direct
       return enter(source, 'copying')
     case 'running':
-      // The take is committed, but this peer learns the outcome only from the log.
+      // The destination reports that it has taken the VM, but this peer learns the outcome only from the log.
       noteCost(source, message.cost)
       endLastPause(source.downtime, message.began, source.nowMs, source.rttMs ?? 0)
       source.isConfirmed = true
@@ -750,8 +755,8 @@ function seedAgain(source: Source, images: DiskState): SourceEffect[] {
 }
 
 /**
- * Ends the move at once if nothing is committed. When a log may contain an intent or a mark, only a committed cancel
- * ends it, and an earlier take wins.
+ * Ends the move at once if nothing is committed. When a log may already record the move, only a committed cancel ends
+ * it. If the destination's take was committed earlier, the take wins.
  */
 function giveUp(source: Source, failure: Failure): SourceEffect[] {
   if (!canCancel(source)) return []

@@ -216,7 +216,8 @@ export class MemoryEncoder {
       const reference = found[at]
       const content = new Uint8Array(this.#pages, at * BLOCK_BYTES, BLOCK_BYTES)
       if (reference?.image === RECALLED) {
-        // The slot is compared again, because an earlier page of this frame may have overwritten it.
+        // The cached page version in the slot is compared again, because an earlier page of this frame may have
+        // overwritten it.
         if (this.#versions.has(reference.block, content)) {
           this.#sent.take(key, reference.block)
           return { kind: SOURCE.SAME, place: reference.block }

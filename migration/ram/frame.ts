@@ -17,9 +17,12 @@ export const SOURCE = {
   PLAIN: 0,
   /** The page's content is in this frame, and both ends keep it in a version slot. */
   KEPT: 1,
-  /** This frame has the page's XOR with the version in a slot. The new content then replaces that version. */
+  /**
+   * This frame has the page's XOR with an earlier version, which both ends keep in a slot. The new content then
+   * replaces that version.
+   */
   CHANGED: 2,
-  /** The page equals the version in a slot. */
+  /** The page equals an earlier page version that both ends keep in a numbered slot. */
   SAME: 3,
   /** The page equals a block of image 0. The kind for image n is `IMAGE + n`. */
   IMAGE: 4,

@@ -9,7 +9,10 @@ import { invalidFrame } from './invalid-frame.ts'
 import { NumberReader, NumberWriter } from './numbers.ts'
 import { PAGES_MAX, RECORD } from './page-stream.ts'
 
-/** The opcodes of a layout. Each opcode is followed by one number, its operand. */
+/**
+ * The opcodes of a layout, which describes the order of records in QEMU's migration stream. Each opcode is followed by
+ * one number, its operand.
+ */
 const STEP = {
   /** Copies as many bytes as the operand says from the frame's `bytes` section. */
   BYTES: 0,

@@ -23,7 +23,7 @@ type StreamParts = {
   page(page: number, content: Uint8Array): void
 }
 
-/** Flags of a record, in the lowest bits of its address. */
+/** The flags of a page's record in QEMU's migration stream. They are in the lowest bits of the page's address. */
 export const RECORD = { ZERO: 0x02, PAGE: 0x08, CONTINUE: 0x20 } as const
 /**
  * The longest header of a record: address and flags, the length of a name, the name, and the fill byte of a page of
@@ -53,7 +53,7 @@ export class PageStream {
   #state: 'search' | 'head' | 'page' = 'search'
   /** Id of the memory section, once it has started. */
   #id: Buffer | undefined
-  /** The last bytes that were searched. */
+  /** The last bytes of the stream that were searched for a section's start, which may continue in the next bytes. */
   #tail: Buffer = Buffer.alloc(0)
   readonly #head = Buffer.alloc(HEAD_BYTES_MAX)
   #headBytes = 0

@@ -23,7 +23,7 @@ export class SentPages {
   readonly #slots: number
   /** The slot of each page by its key, least recently sent page first. */
   readonly #slotOf = new Map<number, number>()
-  /** Slots of an earlier migration stream that no page has taken, in ascending order. */
+  /** The cache slots that an earlier migration stream filled and that no page has taken yet, in ascending order. */
   readonly #untaken = new Set<number>()
   #unused = 0
   #lastTaken = -1

@@ -33,7 +33,7 @@ export class Versions {
     return new Uint8Array(buffer, byteOffset, BLOCK_BYTES)
   }
 
-  /** Slots below this number may have a version. */
+  /** The slots below this number may hold a version of a page. */
   get used(): number {
     return this.#parts.length * PART_SLOTS
   }

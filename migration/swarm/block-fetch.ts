@@ -67,7 +67,7 @@ type BlockSource = {
   readonly waiting: Set<number>
   /** Chunks whose fingerprints are requested. */
   printing: readonly number[]
-  /** Chunks whose blocks are being searched in the bases. */
+  /** The chunks whose blocks are being searched for in similar local images. */
   planning: readonly number[]
   readonly batches: Batch[]
   /** Requested batches that are not read to the end, in the order of the requests. */
@@ -92,7 +92,10 @@ type BlockSource = {
 type BlockFetchOptions = {
   /** How long each end may take to make missing block lists. */
   readonly patienceMs: number
-  /** An earlier image of the disk, which is then the only base; neither end needs a list. */
+  /**
+   * An earlier image of the disk, if this peer has one. Blocks are then copied only from that image, and neither end
+   * needs a block list.
+   */
   readonly earlier: Manifest | undefined
   readonly isMove: boolean
 }
@@ -314,7 +317,7 @@ export class BlockFetch {
     if (prints === undefined) return this.#ban(source, 'fingerprints that were not asked for')
     this.#advance(source)
     const left = source.printing.filter((index) => !indexes.includes(index))
-    // The source lacks the chunks that it left out; `plain` may have reported them already.
+    // The source lacks the chunks whose fingerprints it left out. A `plain` message may have reported them already.
     source.printing = []
     if (left.length > 0) this.#callbacks.returned(source.peer, left, true)
     source.planning = indexes

@@ -46,8 +46,8 @@ export type BlockClient = {
   readonly manifest: Manifest | undefined
   idAt(index: number): ChunkId | undefined
   /**
-   * If set, this receives the size of each delta, and the delta itself is not sent. cost-server.ts sets it on its
-   * channels.
+   * If set, this receives the size of each compressed batch of blocks (a delta), and the delta itself is not sent.
+   * cost-server.ts sets it on its channels.
    */
   readonly reportSize?: (size: DeltaSize) => void
 }
@@ -69,7 +69,10 @@ export class BlockServer {
   readonly #ports: Ports
   #waiting: Job[] = []
   readonly #working = new Set<BlockClient>()
-  /** Channels whose request for a sketch waits for a list. */
+  /**
+   * The channels whose request for an image's sketch (a sample of its fingerprints) waits until the image's block list
+   * is made.
+   */
   readonly #listing = new Set<BlockClient>()
   readonly #unsentBytes = new Map<BlockClient, number>()
   #isBeating = false

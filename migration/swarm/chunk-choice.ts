@@ -58,7 +58,8 @@ function rarestCandidate(
     }
     at++
     left--
-    // This source sends chunks by blocks; only those that failed that way are requested whole.
+    // This source sends only the missing blocks of chunks. A whole chunk is requested from it only if fetching the
+    // chunk's blocks has failed.
     if (source.blockCapacity > 0 && !isSet(download.wholeOnly, index)) continue
     // An overdue chunk may still arrive, so chunks without any request go first.
     if (overdue[index] !== 0 && free > 0) continue

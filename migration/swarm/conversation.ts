@@ -32,7 +32,7 @@ export type ManifestEvent =
       readonly changes?: boolean
     }
   | ChangeAnswer
-  /** A part of a group of the manifest has arrived, and more parts follow. */
+  /** A part of one group of the manifest's chunk hashes has arrived, and more parts follow. */
   | { readonly kind: 'group-part' }
   | { readonly kind: 'group'; readonly group: number; readonly encoded: Uint8Array }
   /** The next part of a manifest that is sent whole, as one stream. */
@@ -131,7 +131,7 @@ export class Conversation {
     this.#outbox.send(encode(request))
   }
 
-  /** Requests more groups of the manifest. */
+  /** Requests more groups of the manifest's chunk hashes. */
   groups(groups: readonly number[]): void {
     this.#outbox.send(encode({ kind: 'groups', groups: [...groups] }))
   }

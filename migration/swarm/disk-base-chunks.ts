@@ -19,7 +19,7 @@ type Stores = {
 }
 type Found = { readonly index: number; readonly id: ChunkId }
 
-/** The most ids in one look-up in the bases. */
+/** The most ids in one look-up in the base files of this host's disks. */
 const LOOKUP_IDS = 4_096
 /** The number of chunks that are read, compressed and written at once. */
 const PARALLEL_COPIES = 4

@@ -18,7 +18,7 @@ const ELSEWHERE_MS = 250
 export class DownloadReports {
   readonly #clock: Clock
   readonly #channels: SourceChannels
-  /** Gained chunks that are not reported yet. */
+  /** The newly received chunks that are not yet reported to the super-seeding sources. */
   #gains: number[] = []
   #isReportDue = false
   /** Number of chunks that the last report named as held by other sources. */
@@ -43,7 +43,7 @@ export class DownloadReports {
     if (this.#gains.length === 1) this.#clock.after(HAVE_MORE_MS, () => this.flush())
   }
 
-  /** Reports the gained chunks now. */
+  /** Reports the newly received chunks to the super-seeding sources at once. */
   flush(): void {
     const gains = this.#gains
     this.#gains = []

@@ -17,7 +17,10 @@ export const WRITING = 2
 type LocalDownloader = {
   readonly hash: number
   readonly sinceMs: number
-  /** Whether the peer is expected to fetch its share: it is a source that is not late, or will soon become a source. */
+  /**
+   * Whether the peer is expected to fetch its share of the chunks that only other sites have: it is a source that is
+   * not late, or will soon become a source.
+   */
   isActive: boolean
 }
 
@@ -33,8 +36,8 @@ export type DownloadState = {
   /** HERE, NEEDED or WRITING for each chunk. */
   readonly state: Uint8Array
   /**
-   * The number of open requests for each chunk at sources that are not late. `overdue` counts the requests at late
-   * sources.
+   * The number of open requests for each chunk at sources that are not late (silent for too long). `overdue` counts the
+   * requests at late sources.
    */
   readonly due: Uint8Array
   readonly overdue: Uint8Array

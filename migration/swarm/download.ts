@@ -39,8 +39,8 @@ import { type SourceChannel, SourceChannels } from './source-channels.ts'
 import { SourceDiscovery } from './source-discovery.ts'
 
 /**
- * One section of a map covers many chunks, so an honest source sends fewer messages than this before the missing chunks
- * are known.
+ * The most messages of sources that are queued until the missing chunks are known. An honest source sends fewer,
+ * because one section of its chunk map covers many chunks.
  */
 const EARLY_EVENTS_MAX = 4_096
 
@@ -151,7 +151,7 @@ export class Download {
       // be repairing it.
       this.#callbacks.complete.forget(this.#image)
       if (outcome.ok) this.#prepare(outcome.value)
-      // Whatever the failure, other peers may have the manifest.
+      // Whatever kept the manifest from being read locally, other peers may have it.
       else this.#manifestSearch.resume(this.#like, () => this.#callSources())
     })
   }
@@ -334,7 +334,7 @@ export class Download {
     this.#blocks = this.#openBlocks(manifest)
     for (const channel of this.#channels.open()) {
       if (channel.lacksManifest) this.#discovery.askAvailability(channel)
-      // A source that was asked for differences sends its map only on request.
+      // A source that was asked for the manifest's differences sends its map of held chunks only on request.
       else if (channel.helloMs === 0 || this.#like !== undefined) this.#greet(channel)
     }
     for (const peer of this.#localDownloaders) this.#step({ kind: 'local-downloader', peer, isActive: true })

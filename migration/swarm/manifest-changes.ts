@@ -40,11 +40,11 @@ type Callbacks = {
 export class ManifestChanges {
   readonly #like: Manifest
   readonly #callbacks: Callbacks
-  /** Groups that differ and are not asked for yet. */
+  /** The groups of chunk hashes that differ from the earlier manifest and are not requested yet. */
   readonly #waiting: number[]
   /**
-   * The groups in progress. The value is `leaves` while a group's sums are awaited, and then the lowest slice number
-   * that may come next.
+   * The groups of the manifest's chunk hashes that are being fetched. The value is `leaves` while the checksums of a
+   * group's parts are awaited, and then the lowest slice number that may come next.
    */
   readonly #asked = new Map<number, 'leaves' | number>()
   #draft: ManifestDraft | undefined

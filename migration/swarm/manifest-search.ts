@@ -74,9 +74,9 @@ export class ManifestSearch {
   #like: Manifest | undefined
   #tree: Tree | undefined
   #draft: ManifestDraft | undefined
-  /** Groups that are not on disk. */
+  /** The groups of the manifest's chunk hashes that are not on disk yet. */
   readonly #missing = new Set<number>()
-  /** The groups that arrived before the draft was open, at most one from each source. */
+  /** The groups of chunk hashes that arrived before the manifest's draft on disk was open, at most one from each source. */
   #early: { channel: SourceChannel; group: number; encoded: Uint8Array }[] = []
   /** The sources of the first release, which can only send a manifest whole. */
   readonly #firstVersion = new Set<PeerId>()
@@ -113,7 +113,10 @@ export class ManifestSearch {
     this.#lastDataMs = nowMs
   }
 
-  /** Asks a newly connected source if no other is asked, or if groups are left for it. */
+  /**
+   * Asks a newly connected source for the manifest, if no other source is being asked or some groups of the manifest
+   * are left to request.
+   */
   connected(channel: SourceChannel, nowMs: number): void {
     if (this.#ended) return
     const asked = this.#channels.open().filter(({ isAskedForManifest }) => isAskedForManifest)
@@ -204,7 +207,7 @@ export class ManifestSearch {
     channel.isAskedForManifest = true
     channel.helloMs = nowMs
     this.#lastRequestMs = nowMs
-    // The number of groups is unknown before the tree arrives, but the first always exists.
+    // The number of the manifest's groups is unknown before its hash tree arrives, but group 0 always exists.
     const group = this.#nextGroup(nowMs) ?? 0
     fetch.requested.add(group)
     this.#callbacks.askManifest(channel, { group, ...(this.#like && !this.#tree && { changes: true }) })

@@ -15,7 +15,7 @@ type Callbacks = {
   failed(failure: Failure): void
 }
 
-/** Bytes that may be buffered until the draft is open. */
+/** The most bytes of a manifest that are buffered until its draft on disk is open. */
 const BUFFERED_BYTES_MAX = 64 * 1024 * 1024
 const INVALID = 'a manifest that is not what its name says'
 

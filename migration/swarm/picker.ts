@@ -334,7 +334,8 @@ function noteArrivingData(download: DownloadState, receivingFrom: ReadonlySet<Pe
 /** Marks silent sources as late, and makes their chunks available to other sources. */
 function checkTimeouts(download: DownloadState, nowMs: number, effects: Effect[]): void {
   measure(download.meter, nowMs)
-  // Chunks by blocks take longer to start than whole chunks, and block-fetch.ts has a timeout of its own.
+  // Chunks that are fetched by blocks take longer to start than whole chunks, and block-fetch.ts has a timeout of its
+  // own.
   const minMs = download.remoteFrames === 0 ? FIRST_CHUNK_MS : WRITTEN_OFF_MS
   // A request of another peer of this site may take as long as a request of this peer.
   const timeoutMs = Math.max(minMs, download.slowestMs)
@@ -392,7 +393,7 @@ function checkSilence(download: DownloadState, source: Source, frameBytes: numbe
     for (const [index, request] of source.requests) releaseRequest(download, index, request, 'overdue')
     return
   }
-  // Requests are in order, so the first that was not overtaken ends the search.
+  // Requests are in order, so the search for lost requests ends at the first one that later answers have not overtaken.
   for (const [index, request] of source.requests) {
     if (!isOvertaken(source, request)) return
     releaseRequest(download, index, request, 'off')

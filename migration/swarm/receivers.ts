@@ -7,7 +7,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
 
-/** Receivers of one site, which exchange chunks at no cost. */
+/** The peers of one site that download from a super-seeding source, and that exchange chunks at no cost. */
 export type Site = {
   readonly name: string
   readonly receivers: Set<Receiver>
@@ -17,7 +17,7 @@ export type Site = {
   /** Whether the site lacks much of the image and receives it only slowly from other sites. */
   isBehind: boolean
   readonly rate: Rate
-  /** The rate at which the site gains chunks that this source did not show to it. */
+  /** The rate at which the site gains chunks that this source did not announce to it. */
   readonly exchangeRate: Rate
   /** The recent maximum of `rate`. */
   bestPerMs: number
@@ -37,9 +37,9 @@ export type Receiver = {
    * announcement.
    */
   readonly shown: Map<number, number>
-  /** The chunks in `shown` that the receiver has requested. */
+  /** The chunks that were announced to the receiver (`shown`) and that it has requested. */
   readonly requested: Set<number>
-  /** The chunks that the receiver was shown but did not request, because it gets them from other peers. */
+  /** The chunks that were announced to the receiver but that it did not request, because it gets them from other peers. */
   readonly declined: Set<number>
   missing: number
   /** Whether the receiver has reported which chunks it does not need. */
@@ -54,7 +54,7 @@ export type Receiver = {
   gains: number
   /** The longest recent interval between two chunks that the receiver gained. */
   longestGapMs: number
-  /** The shortest time from showing a chunk until the receiver reported having it. */
+  /** The shortest time from announcing a chunk until the receiver reported having it. */
   delayMs: number
   /**
    * The time from the receiver's joining to its first message, which is not queued behind any chunk. It is 0 until that
@@ -76,7 +76,7 @@ export type SuperSeeding = {
    * receiver does not.
    */
   readonly holders: Uint16Array
-  /** The number of responsive receivers to which each chunk is shown. `shownCount` is the sum over all chunks. */
+  /** The number of responsive receivers to which each chunk is announced. `shownCount` is the sum over all chunks. */
   readonly shownTo: Uint16Array
   shownCount: number
   /**
@@ -85,8 +85,8 @@ export type SuperSeeding = {
    */
   readonly fresh: number[]
   /**
-   * The fresh chunks that a silent receiver had, or that other peers hold. They may come from elsewhere, so they are
-   * shown after the chunks in `fresh`.
+   * The chunks still to be announced that a silent receiver had, or that other peers hold. They may come from
+   * elsewhere, so they are announced after the chunks in `fresh`.
    */
   readonly deferred: number[]
   /** One bit for each chunk that is in `fresh` or `deferred`. */
@@ -227,13 +227,16 @@ export function removeReceiver(seeding: SuperSeeding, receiver: Receiver): void 
   if (receiver.missing > 0 && !receiver.isSilent) setResponsive(seeding, receiver, false)
 }
 
-/** Stops showing a chunk that this source turned out not to hold. */
+/** Stops announcing a chunk that this source turned out not to hold. */
 export function removeChunk(seeding: SuperSeeding, index: number): void {
   set(seeding.lost, index)
   for (const receiver of seeding.receivers.values()) unmarkShown(seeding, receiver, index)
 }
 
-/** Marks a receiver as responsive or silent, and adds its held and shown chunks to the counts or removes them. */
+/**
+ * Marks a receiver as responsive or silent, and adds the chunks that it holds or that were announced to it to the
+ * counts for each chunk, or removes them.
+ */
 export function setResponsive(seeding: SuperSeeding, receiver: Receiver, isResponsive: boolean): void {
   const by = isResponsive ? 1 : -1
   receiver.isSilent = !isResponsive
@@ -263,7 +266,7 @@ export function markShown(seeding: SuperSeeding, receiver: Receiver, index: numb
   countShown(seeding, index, 1)
 }
 
-/** Removes a chunk from the chunks shown to the receiver, which is then not expected to fetch it. */
+/** Removes a chunk from the chunks announced to the receiver, which is then not expected to fetch it. */
 export function unmarkShown(seeding: SuperSeeding, { shown, isSilent }: Receiver, index: number): void {
   if (shown.delete(index) && !isSilent) countShown(seeding, index, -1)
 }

@@ -67,7 +67,7 @@ export class Session {
   #gains: number[] = []
   /** The deadline for announcing newly stored chunks (`#gains`) to the downloader, or Infinity if there are none. */
   reportDueMs = Infinity
-  /** The downloader reports what it gains, so this peer can super-seed to it. */
+  /** Whether the downloader reports each chunk that it receives, so that this peer can super-seed to it. */
   #reportsGains = false
   readonly #whole: (manifest: Manifest) => void
 

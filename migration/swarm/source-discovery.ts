@@ -74,7 +74,7 @@ export class SourceDiscovery {
     // the DHT.
     if (!this.#callbacks.channels.hasPeers) return this.#search(nowMs)
     this.#nextMs = nowMs + FIND_SOURCES_MS_MIN
-    // A random delay, so that peers that start together do not all walk at once.
+    // A random delay, so that peers that start together do not all walk the DHT at once.
     this.#walkAtMs = nowMs + FIND_SOURCES_MS * (1 + this.#ports.dice())
   }
 

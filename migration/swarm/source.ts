@@ -80,7 +80,7 @@ export type Source = {
   /** A source that was late gets a single request, not before `probeAtMs`. */
   isOnProbation: boolean
   probeAtMs: number
-  /** No candidate can be requested at the moment. */
+  /** Whether none of the source's chunks can be requested at the moment. */
   isExhausted: boolean
   /** How many chunks may be fetched from the source by blocks at once. With 0, all chunks are fetched whole. */
   blockCapacity: number
@@ -101,7 +101,10 @@ export function addCandidate(source: Source, index: number): void {
   source.isExhausted = false
 }
 
-/** Replaces the candidates by the next ones after the cursor. */
+/**
+ * Refills the list of chunks that may be requested from a source, from its bitmap of held chunks, starting at its
+ * cursor.
+ */
 export function refillCandidates(source: Source, chunks: number, isWanted: (index: number) => boolean): void {
   const { candidates, have } = source
   candidates.length = 0
@@ -160,7 +163,8 @@ const LEAST_BYTES = 4 * 1024 * 1024
 export function budgetOf(source: Source, frameBytes: number): number {
   if (source.isOnProbation) return 1
   const product = 2 * source.bytesPerMs * source.rttMs + frameBytes
-  // Chunks that queue at a slow source might arrive sooner from another one, so the minimum follows the source's speed.
+  // Chunks that queue at a slow source might arrive sooner from another one, so the minimum of open requests follows
+  // the source's speed.
   const least =
     source.bytesPerMs === 0 ? IN_FLIGHT_BYTES_MIN : Math.min(LEAST_BYTES, LEAST_MS * source.bytesPerMs)
   const bytes = Math.min(IN_FLIGHT_BYTES_MAX, Math.max(2 * frameBytes, least, product))

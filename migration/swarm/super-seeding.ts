@@ -50,20 +50,20 @@ import {
   setResponsive,
 } from './receivers.ts'
 
-/** The number of chunks shown to a receiver whose rate is unknown: one in flight and one queued behind it. */
+/** The number of chunks announced to a downloader whose rate is unknown: one in flight and one queued behind it. */
 const SHOWN_MIN = 2
 /** The time allowed from a chunk's arrival to the receiver's report of it, including disk I/O at both ends. */
 const ANSWER_MS = 250
 /**
- * Slow receivers get their minimum of shown chunks only while fewer than this many are shown in total. With more than
- * half as many receivers, they take turns.
+ * The source announces the minimum number of chunks to a slow receiver only while fewer than this many chunks are
+ * announced to all receivers together. With more than half as many receivers, they take turns.
  */
 const SHOWN_TOTAL = 32
-/** A sole receiver is shown as many chunks as it gains in this time. */
+/** To a sole receiver, the source announces as many chunks as the receiver downloads in this time. */
 const ALONE_MS = 1_000
 /**
- * Once a sole receiver has reported what it needs, it is shown this multiple of its first requests. If a second
- * receiver joins, that receiver gets the chunks that were not requested.
+ * Once a sole receiver has reported what it needs, the source announces this many times the chunks that its first
+ * requests take. If a second receiver joins, that receiver gets the chunks that were not requested.
  */
 const ALONE_SHOWN = 8
 /**
@@ -73,9 +73,9 @@ const ALONE_SHOWN = 8
 const HELP_SHARE = 0.08
 const HELP_MS_MIN = LATE_MS_MIN
 /**
- * A site that lacks more than this share of the image when no chunk is fresh is behind. The source sends it duplicate
- * chunks whenever that saves BEHIND_SAVED_SHARE of its remaining time, until it lacks less than STILL_BEHIND_SHARE.
- * Among equal sites none is so far behind.
+ * A site is behind if it lacks more than this share of the image when every chunk has been handed out to some receiver.
+ * The source sends it duplicate chunks whenever that saves BEHIND_SAVED_SHARE of its remaining time, until it lacks
+ * less than STILL_BEHIND_SHARE. Among equal sites none is so far behind.
  */
 const BEHIND_SHARE = 1 / 4
 const STILL_BEHIND_SHARE = 1 / 16
@@ -98,7 +98,10 @@ const BEST_DECAY = 0.998
  */
 const FIRST_CHUNK_MS = 2_000
 const NEIGHBOURS_FACTOR = 4
-/** The number of random picks that try to find a fresh chunk in the receiver's share of its site's work. */
+/**
+ * The number of random picks that try to find a chunk that is not handed out yet, among the chunks that the receiver
+ * fetches for its site.
+ */
 const SHARE_TRIES = 16
 /** The number of candidates among which the rarest chunk is picked. */
 const SAMPLE_SIZE = 256
@@ -218,8 +221,8 @@ function measureRates(seeding: SuperSeeding, nowMs: number): Effect[] {
 }
 
 /**
- * Withdraws the shown chunks that the receiver has not requested in time and that other receivers hold. It gets those
- * chunks from them, so it can be shown other chunks instead.
+ * Withdraws the announced ("shown") chunks that the receiver has not requested in time and that other receivers hold.
+ * It gets those chunks from them, so it can be shown other chunks instead.
  */
 function declineLate(seeding: SuperSeeding, receiver: Receiver, nowMs: number): void {
   const { requested, declined, shown, rttMs } = receiver
@@ -294,7 +297,7 @@ function roomOf(
   return Math.min(REQUESTS_PER_SOURCE_MAX, Math.max(min, product, alone)) - shown.size
 }
 
-/** Picks a random fresh chunk, preferring the chunks that only this source has. */
+/** Picks a random chunk that no receiver holds or was offered, preferring the chunks that only this source has. */
 function pickFresh(seeding: SuperSeeding, receiver: Receiver): number | undefined {
   return pickFrom(seeding, seeding.fresh, receiver) ?? pickFrom(seeding, seeding.deferred, receiver)
 }

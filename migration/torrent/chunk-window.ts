@@ -14,7 +14,7 @@ export type WindowState = {
   readonly requested: ReadonlySet<number>
   /** Returns whether the connected peers have all pieces of the chunk. */
   readonly isAvailable: (chunk: number) => boolean
-  /** The size of the window in chunks, at least 1. */
+  /** The number of chunks to keep requested at once, at least 1. */
   readonly window: number
   /** All chunks before this one are complete. */
   readonly from: number

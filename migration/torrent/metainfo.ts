@@ -65,7 +65,7 @@ export function parseMetainfo(torrent: Uint8Array, what = 'the torrent'): Metain
   const info = top['info']
   if (info === undefined || !isDictionary(info)) return fail('it is no .torrent: it has no info')
   const encoded = encode(info)
-  // Other clients hash the bytes as they stand in the file, so the canonical form must occur there.
+  // Other clients hash the info dictionary as it stands in the file, so the file must contain its canonical encoding.
   if (Buffer.from(torrent.buffer, torrent.byteOffset, torrent.length).indexOf(encoded) === -1)
     return fail('its info is not in the one form that bencoding has')
   const pieceBytes = info['piece length']
@@ -154,7 +154,7 @@ function trackersOf(top: BencodedDictionary): string[] {
     if (isTracker(url) && found.size < TRACKERS_MAX) found.add(url)
   }
   const tiers = top['announce-list']
-  // BEP 12: the list replaces the single tracker.
+  // A torrent's list of trackers replaces its single tracker (BEP 12).
   if (tiers !== undefined && isList(tiers) && tiers.length > 0)
     for (const tier of tiers) if (isList(tier)) for (const each of tier) add(each)
   if (found.size === 0) add(top['announce'])

@@ -18,7 +18,10 @@ type GuardedWire = {
   readonly _readableState: { readonly buffered: number }
   /** Ends requests and timers, and ignores all further messages. */
   _onFinish(): void
-  /** The requests that wait until the wire has capacity for their answers. `timer` polls for that capacity. */
+  /**
+   * The requests that wait until the BitTorrent connection has capacity for their answers. `timer` polls for that
+   * capacity.
+   */
   waiting?: Request[]
   timer?: NodeJS.Timeout | undefined
 }
@@ -62,7 +65,7 @@ export function guard({ prototype }: WireClass): void {
     _onCancel.call(this, ...request)
   }
 
-  /** Closes a wire at once. The wire's own `destroy` would wait for all pending writes. */
+  /** Closes a BitTorrent connection (a wire) at once. The wire's own `destroy` would wait for all pending writes. */
   function disconnect(wire: GuardedWire): void {
     if (wire.destroyed) return
     wire._onFinish()

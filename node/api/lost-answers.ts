@@ -18,7 +18,7 @@ const ELECTION_MS = 5_000
 /** A refused connection fails within this time. A connection that fails later may have delivered the request. */
 const REFUSED_MS = 500
 
-/** Runs an operation, and adds to its failure what is known of its effect. */
+/** Runs an operation, and adds to its failure whether nothing was changed or the operation may have been carried out. */
 export function* withEffect(
   context: Context,
   row: Operation,
@@ -43,8 +43,8 @@ export function* withEffect(
   if (failure.code === 'TIMEOUT' && failure.what === 'the request')
     refuse({ ...failure, next: `${check}: the command may have been carried out` })
   if (failure.code === 'OUTCOME_UNKNOWN') refuse({ ...failure, check })
-  // A failure that already states its effect is passed on, because it comes from a peer that is closer to the
-  // unreachable peer.
+  // A failure that already says whether the operation may have been carried out is passed on, because it comes from a
+  // peer that is closer to the unreachable peer.
   if (failure.code !== 'PEER_UNREACHABLE' || failure.effect !== undefined) refuse(failure)
   const { afterMs, peer } = failure
   const wasDialled = agreement.mesh.state.peers[peer] !== undefined && !connected.has(peer)

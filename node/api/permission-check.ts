@@ -119,7 +119,8 @@ export class Guard {
   proposal(from: PeerId, asked: Asked, passedOn: boolean, group: Proposed): Failure | undefined {
     const { name } = group
     const isMesh = name === MESH_GROUP
-    // Only a group's leader proposes its timing and features.
+    // Only a Raft group's leader proposes the group's timing and feature level, so another peer's proposal of them is
+    // refused.
     if (asked.kind === 'timing' || asked.kind === 'feature')
       return this.#named({ code: 'FORBIDDEN', what: asked.kind, peer: from, allowed: 'leader' })
     // A witness at another site votes, but is not trusted like the other voters.
@@ -172,8 +173,9 @@ export class Guard {
   }
 
   /**
-   * Whether a peer may send Raft messages of a group. A peer of another site may only if it keeps a copy of the log, or has recovered
-   * the group from its copy. A host that names signers lets no such peer replace its log.
+   * Whether a peer may send Raft messages of a group. A peer of another site may only if it keeps a copy of the log, or
+   * has recovered the group from its copy. A host that is configured to require signed commands from other sites lets
+   * no such peer replace its log.
    */
   mayVote(from: PeerId, group: Proposed): boolean {
     const { border, mesh, siteOf } = this.#deps()

@@ -21,7 +21,7 @@ const MINUTES_KEPT = 5
 export class LoopDelays {
   /** The histogram counts in microseconds. */
   readonly #sinceTaken = createHistogram({ figures: 2 })
-  /** The longest delay of each of the last whole minutes, and that of the present minute. */
+  /** The longest event-loop delay of each of the last whole minutes, and that of the present minute. */
   #pastMinutesMs: number[] = []
   #thisMinuteMs = 0
   #minuteEndsMs = performance.now() + MINUTE_MS

@@ -68,7 +68,8 @@ export class Patience {
   noteHeartbeat(peer: PeerId, nextMs: number): void {
     const signs = this.#signsOf(peer)
     const lateMs = this.#clock.nowMs() - signs.dueMs
-    // A longer gap says nothing about the peer's speed: its link was down, or it was not the leader in between.
+    // A longer gap between heartbeats says nothing about the peer's speed: its link was down, or it was not the leader
+    // in between.
     if (lateMs < DELAY.silentMsMax) this.#noteDelay(peer, lateMs)
     signs.dueMs = this.#clock.nowMs() + nextMs
   }

@@ -57,7 +57,8 @@ export async function findProcess(program: string, args: readonly string[]): Pro
     // The command line is read asynchronously, because it comes from the memory of the process, which may be swapped
     // out.
     const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
-    // The keeper has QEMU's command line among its own arguments, so the program must match as well.
+    // The keeper, a guest's parent process, has QEMU's command line among its own arguments, so the program must match
+    // as well.
     const isProgram = basename(commandLine?.split('\0', 1)[0] ?? '') === program
     if (isProgram && commandLine?.includes(wanted) === true) return Number(name)
   }

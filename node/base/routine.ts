@@ -50,7 +50,7 @@ export class Runner extends Tasks {
     }
   }
 
-  /** @returns The next step, if the wait has ended at once. */
+  /** Starts what a routine waits for, and returns the routine's next step if the wait has ended at once. */
   #startWait<T>(routine: Routine<T>, wait: RoutineWait, done: Done<T>): Step<T> | undefined {
     let next: Step<T> | undefined
     let isSuspended = false
@@ -86,7 +86,10 @@ export function* suspend<T = void>(
   return (yield start) as T
 }
 
-/** Waits for a port, and throws its failure: `yield* waitFor<Manifest>((done) => manifests.get(image, done))`. */
+/**
+ * Waits for the callback of an I/O interface (a port), and throws its failure: `yield* waitFor<Manifest>((done) =>
+ * manifests.get(image, done))`.
+ */
 export function* waitFor<T = unknown>(start: (done: Done<T>) => unknown): Routine<T> {
   return must(yield* suspend<Outcome<T>>((resume) => start(resume)))
 }
@@ -105,7 +108,7 @@ export function* cancellable<T>(
     return yield* waitFor<T>((done) => {
       const work = start(done)
       cancel = () => {
-        // An exception in a listener of a signal would end the process.
+        // Exceptions are caught here, because an exception in the listener of an abort signal would end the process.
         try {
           work.cancel()
         } catch (error) {

@@ -9,8 +9,8 @@ import { textOf } from './files.ts'
 const REFERENCE_MS = 1.8
 const TRIES = { everyMs: 100, most: 50 }
 /**
- * The quickest tenth of the tries shows the speed of a CPU. The other tries may have waited for a CPU, which is counted
- * separately.
+ * The quickest tenth of the benchmark's runs shows the speed of a CPU. The other runs may have waited for a CPU, which
+ * is counted separately.
  */
 const QUICK_SHARE = 0.1
 /** The main thread also waits for the peer's own threads. This factor is an estimate of that wait, which does not count as slowness. */

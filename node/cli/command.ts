@@ -48,9 +48,9 @@ export type OptionRow = {
 export type Command = {
   readonly name: string
   readonly aliases?: readonly string[]
-  /** A full, short sentence, without a full stop. */
+  /** The command's summary in the help: a full, short sentence, without a full stop. */
   readonly summary: string
-  /** What else a user must know, in up to three sentences. */
+  /** The help text that says what else a user must know about the command, in up to three sentences. */
   readonly about?: string
   readonly arguments?: readonly ArgumentRow[]
   readonly options?: readonly OptionRow[]

@@ -17,7 +17,7 @@ import { isOfHosts } from '../features/fleets/rules/host-terms.ts'
 
 export type ReadFleet = Published & {
   readonly base: Answer<'fleet.base'>
-  /** The files of the stable revision and of the candidate, in that order. */
+  /** The files of the fleet's stable revision and of the candidate revision that is being rolled out, in that order. */
   readonly files: readonly RevisionFile[]
 }
 

@@ -1,4 +1,7 @@
-/** `fleet rollback`: withdraws the candidate, or publishes the content of an earlier stable revision under a new number. */
+/**
+ * `fleet rollback`: withdraws the revision that is being rolled out, or publishes the content of an earlier stable
+ * revision under a new number.
+ */
 import { listed } from '../base/text.ts'
 import { draftFrom, isWithdrawal, targetOf } from '../features/fleets/rules/rollback.ts'
 import { planRevision } from '../features/fleets/rules/waves.ts'
@@ -74,7 +77,8 @@ async function restore(session: Session, name: string, restores: number): Promis
 async function publishAtPeer(session: Session, order: object): Promise<boolean> {
   if (keyFileOf(session) !== undefined) return false
   try {
-    // The peer tries once, which is enough where other sites still have the images.
+    // The peer tries to publish the rollback once, without waiting for copies of its images, which is enough where
+    // other sites still have the images.
     const answer = await unlessOlder(session.get('fleet.rollback', { ...order, copyMs: 0 }))
     return answer !== undefined
   } catch (error) {

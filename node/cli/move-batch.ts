@@ -115,7 +115,7 @@ const whyWithoutJob = ({ code, error, name, state }: PlanStepView): Partial<JobV
     ? { code: 'CANCELLED', error: `the move of ${name} was cancelled before it began` }
     : { code, error }
 
-/** Keeps the latest state of the plan, and wakes the callers that wait for their step. */
+/** Keeps the latest state of a plan of several moves, and wakes the callers that wait for their move. */
 class PlanWatcher {
   job: JobView | undefined
   isInterrupted = false

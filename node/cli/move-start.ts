@@ -42,7 +42,7 @@ export async function forecast(
   } catch (error) {
     const { code } = failureOf(error)
     if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
-    // A spent budget is no error for a real move, which is accepted and reports that it is waiting.
+    // A used-up traffic budget is no error for a real move, which is accepted and reports that it is waiting.
     if (code === 'BUDGET_SPENT' && !session.has('dryRun')) return undefined
     throw error
   }

@@ -68,7 +68,7 @@ async function print(session: Session, answered: Answered<BalanceView>): Promise
   const { notes, steps, unmet } = answered.value
   if (isJson || output.format === 'yaml') return session.show('plan', answered)
   if (isText && steps.length === 0) io.out(clean(`${noSteps(answered.value)}\n`))
-  // A narrow terminal must not cut the reasons off.
+  // The table ignores the terminal's width, so that the reasons for the plan's steps are not truncated.
   else await session.show('plan-step', { ...answered, value: steps }, { ...output, width: undefined })
   const left = ['Not mended:', ...unmet.map(({ reason }) => reason)].join('\n  ')
   if (unmet.length > 0 && isText) io.out(clean(`${left}\n`))

@@ -48,7 +48,7 @@ export async function logIn(
     const secret = Buffer.from(token.secret).toString('hex')
     socket.write(`${JSON.stringify({ tokenId: token.id, secret, name })}\n`)
     const { mesh, peers } = (await firstAnswer(socket, LOGIN_MS_MAX)) as Welcome
-    // The issuer is stored with the token's addresses, because those have just worked.
+    // The peer that issued the login token is stored with the token's addresses, because those have just worked.
     const places = peers.map((each) =>
       each.id === token.issuer ? { ...each, addresses: token.addresses } : each,
     )

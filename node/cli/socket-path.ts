@@ -54,7 +54,7 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<PeerLocation>
   const running = dataDir === undefined && runningPeerOf(named ?? defaultConfigFile(env, root))
   if (running) return running
   const { readConfig } = await import('../base/config/config.ts')
-  // Other flags do not matter: the running peer has its own configuration.
+  // Only --config and --data-dir matter for finding the socket, because the running peer has its own configuration.
   const { config, 'data-dir': folder } = flags
   return must(await readConfig({ config, 'data-dir': folder }, env)).config
 }

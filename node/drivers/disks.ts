@@ -102,20 +102,26 @@ export type Disks<Handle = unknown> = {
   neededImages(vm: VmId): readonly ImageId[]
   /** Images that the VM's disks were made from, and that they no longer need. This host may have deleted them. */
   readonly outgrown?: (vm: VmId) => readonly ImageId[]
-  /** Whether the guest has overwritten much of `madeFrom`, or this host may lack those images. A move then begins with a capture. */
+  /**
+   * Returns whether the guest has overwritten much of the images from which its disks were made (`madeFrom`), or this
+   * host may lack those images. A move then begins by capturing the disks.
+   */
   readonly hasMovedOn?: (vm: VmId) => boolean
   /**
    * The driver's background work on disks. Without it, the chunk store and the disks each keep their own copy of the
    * data.
    */
   readonly upkeep?: Upkeep
-  /** The operations on deltas, present if this driver's captures make deltas. */
+  /**
+   * The operations on deltas, which hold a disk's changes between two recovery points. They are present if this
+   * driver's captures make deltas.
+   */
   readonly deltas?: Deltas
   /** The UEFI variables and the TPM of a VM (node/vm/firmware-state.ts); undefined when it has none. They stay with its disks. */
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void
   /** Turns the disks of a stopped VM into a kept copy named after `label`. A later `prepare` creates new disks. */
   archive(vm: VmId, label: string, details: KeptCopyDetails, done: Done<void>): void
-  /** Lists the kept copies, oldest first. */
+  /** Lists the kept copies, the disks that stayed on this host after their VMs left, oldest first. */
   keptCopies(): KeptCopy[]
   /** Stores the disks of a kept copy as images, synced, and reads its UEFI variables. */
   captureKept(
@@ -248,20 +254,20 @@ export type CapturedDisk = DiskImage & {
   readonly newBytes: number
   /** About how much of the disk was written on this host. */
   readonly overlayBytes: number
-  /** Set if `image` is a delta of this size on the previous point of its series (moment.ts). */
+  /** Set if `image` is a delta of this size against the previous scheduled recovery point (moment.ts). */
   readonly delta?: { readonly bytes: number; readonly base: ChainBase | undefined }
 }
 
 /**
- * An image that a merge has made, as the base of a chain of deltas. Its overlay was frozen `earlierDeltas` points ago,
- * so the deltas of those points apply on top of it.
+ * An image made by merging a disk's overlay into its backing file, from which a chain of deltas starts. The overlay was
+ * frozen `earlierDeltas` recovery points ago, so the deltas of those points apply on top of it.
  */
 export type ChainBase = DiskImage & { readonly earlierDeltas: number }
 
 export type KeptCopyDetails = {
   /** When the disks were archived, by the wall clock. */
   readonly atMs: number
-  /** The state of the disks; empty when they were never captured. */
+  /** The images of the kept disks, or an empty list if the disks were never captured. */
   readonly content: DiskState
   /** The recovery point that the disks are to become. `atMs` is when the guest was stopped, if that is known. */
   readonly point?:

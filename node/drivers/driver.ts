@@ -25,8 +25,9 @@ export type Driver<Handle = unknown> = {
   /** The storage of the VMs' disks, which several drivers may share. */
   readonly disks: Disks<Handle>
   /**
-   * Fails as `Guests.start` would for what this host lacks or forbids, and changes nothing. The VM need not be on this host. A driver's
-   * start has to run the same code, because a standby is armed by this answer.
+   * Fails as `Guests.start` would for what this host lacks or forbids, and changes nothing. The VM need not be on this
+   * host. A driver's start has to run the same code, because a standby relies on this answer when it agrees to take the
+   * VM over automatically.
    */
   readonly checkStart?: (spec: VmSpec, done: Done<void>) => void
   /** Stores a VM's disks as images. Without it a VM cannot leave its host. */

@@ -138,7 +138,7 @@ export class Drivers {
     else checkStart(spec, done)
   }
 
-  /** What the host publishes for placement. */
+  /** Returns the features of this host's drivers, which the host publishes for the placement of VMs. */
   abilities(): Abilities | undefined {
     const runtimes = [...this.#byName].flatMap(([name, driver]) => {
       const lacks = driver.lacks?.()?.slice(0, LACKS_LENGTH_MAX)

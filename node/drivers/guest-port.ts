@@ -108,7 +108,7 @@ export type LogPart = {
 
 export type GuestPort = GuestConsole & GuestHealth
 
-/** What checks and commands in a guest need. */
+/** The driver's operations for running health checks and commands in a guest. */
 export type GuestHealth = {
   /**
    * Runs a command through the guest's agent. The returned function cancels the wait, and in a container it also kills
@@ -133,6 +133,6 @@ export type GuestConsole = {
   log(vm: VmId, after: string, done: Done<LogPart>): void
   /** Stores the end of the VM's log from its previous host, to be shown before the log of this host. */
   putEarlierLog(vm: VmId, log: Uint8Array, done: Done<void>): void
-  /** Whether the log of another host was put here, or this host was the first. */
+  /** Reports whether the VM's serial log from its previous host is stored here, or this host is the VM's first. */
   hasEarlierLog(vm: VmId, done: Done<boolean>): void
 }

@@ -114,7 +114,8 @@ export type Guests<Handle = unknown> = {
    */
   resume(vm: VmId, done: Done<void>): void
   /**
-   * Turns a held guest into an ordinary guest under `epoch`. Fails with ILLEGAL_STATE if no guest is held.
+   * Turns a guest that a move has paused with its memory on this host (a held guest) into an ordinary guest under
+   * `epoch`. Fails with ILLEGAL_STATE if no guest is held.
    *
    * @param paused Keeps the guest paused for this reason until `resume`, even across restarts of this process, without
    * running its CPUs first. Otherwise the guest runs, unless it is held with `paused: 'asleep'`. The caller must pass

@@ -27,8 +27,8 @@ export type Moment = {
   /** Set for a scheduled recovery point, whose disks may be stored as deltas. */
   readonly series?: Series
   /**
-   * Called at each stage. The capture continues or fails with the outcome that is passed to `go`. The driver limits how
-   * long a frozen or held guest waits.
+   * Called at each stage at which the captures of several VMs wait for each other. The capture continues or fails with
+   * the outcome that is passed to `go`. The driver limits how long a frozen or held guest waits.
    */
   readonly meet?: (stage: Stage, go: Done<void>) => void
   /** Reports details of the capture before its result, if there are any. */

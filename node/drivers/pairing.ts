@@ -17,7 +17,10 @@ import type { Reason } from '../../protocols/causes.ts'
 export type Pairing = { readonly links: Links; readonly copies: Copies }
 
 export type Link = {
-  /** The state of the link to the copy. A link that an earlier process of the peer has left half set up is `broken`. */
+  /**
+   * The state of the link from a guest to the synchronous copy of its disks. A link that an earlier process of the peer
+   * has left half set up is `broken`.
+   */
   readonly state: 'alone' | 'catching-up' | 'paired' | 'broken'
   /** Why the link is broken, as a message for the operator. */
   readonly why?: string
@@ -27,11 +30,14 @@ export type Link = {
    */
   readonly tracks: string | undefined
   readonly isFenced: boolean
-  /** Why this guest cannot get a copy, such as that an older release has started it. */
+  /** Why this guest cannot get a synchronous copy of its disks, such as that an older release has started it. */
   readonly whyUnable?: Reason
 }
 
-/** The address at which an open copy accepts writes. `session` is used only once, and `key` admits only the VM's host. */
+/**
+ * The address at which an open synchronous copy on a standby accepts writes. `session` is used only once, and `key`
+ * admits only the VM's host.
+ */
 export type CopyAddress = {
   readonly host: string
   readonly port: number
@@ -95,14 +101,20 @@ export type Copy = {
 export type Copies = {
   of(vm: VmId): Copy | undefined
   all(): Copy[]
-  /** Makes a copy from a point whose images are in the store. It replaces an earlier copy of the VM in one step. */
+  /**
+   * Makes a synchronous copy of a VM's disks from a recovery point whose images are in the store. It replaces an
+   * earlier copy of the VM in one step.
+   */
   create(id: string, point: Point, done: Done<void>): void
   /**
    * Opens the copy for writes from the peer `to`, and ends any earlier session. A copy is inconsistent while it catches
    * up, so the driver also keeps its last consistent content until `settle`.
    */
   open(vm: VmId, to: PeerId, done: Done<CopyAddress>): void
-  /** Records that the copy has caught up. Fails with STALE unless `session` is the copy's open session. */
+  /**
+   * Records that the synchronous copy has caught up with the VM's disks. Fails with STALE unless `session` is the
+   * copy's open session.
+   */
   settle(vm: VmId, session: string, done: Done<void>): void
   /**
    * Durably stores UEFI variables that are newer than those of the copy's point. `promote` prefers them. Fails with

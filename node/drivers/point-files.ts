@@ -5,7 +5,7 @@ import type { Done } from '../../protocols/outcome.ts'
 export type FilesOrder = {
   /** The VM's name, for messages. */
   readonly name: string
-  /** The images of the point's disks. All must be on this peer, and stay there during the read. */
+  /** The images of the recovery point's disks. All must be on this peer, and stay there during the read. */
   readonly disks: DiskState
   /** `get` gives the content of a file, `ls` a line of JSON for each FileEntry. */
   readonly action: 'ls' | 'get'

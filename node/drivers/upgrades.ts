@@ -3,7 +3,8 @@
  * peer prepares a change, and the *updater* makes it (node/cluster/peers/updater.ts). The updater is a process of the
  * last known-good ("proven") release, so it works even if the new release is broken.
  *
- * Invariant: the peer writes the record only while it has no `trial`, or after it has stopped the updater.
+ * Invariant: the peer writes the upgrade record only while that record has no `trial` (a change under test), or after
+ * it has stopped the updater.
  */
 import type { ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -28,7 +29,7 @@ export type Trial = Stamp & {
   readonly to: Setup
   readonly deadlineMs: number
   readonly bakeMs: number
-  /** The number of times that the updater has started since it began to switch this host. */
+  /** The number of times that the updater has started since it began to switch this host to the new revision. */
   readonly starts?: number
   /**
    * The state before the change, which must hold again afterwards: the ids of the running guests, and whether any other
@@ -43,8 +44,8 @@ export type Trial = Stamp & {
   /** VMs that were moved away for a reboot, until they have moved back. */
   readonly moved?: readonly string[] | undefined
   /**
-   * The trial of an earlier revision that was still baking when this trial began. Its bake restarts if this trial does
-   * not get its turn.
+   * The trial of an earlier revision that was still in its observation period (its bake) when this trial began. That
+   * period restarts if this trial does not get its turn to change the host.
    */
   readonly interrupted?: Trial | undefined
   readonly fault?: Fault
@@ -53,8 +54,8 @@ export type Trial = Stamp & {
 }
 
 /**
- * The reason why a trial failed. `isOfContact` means that the host lost contact with other peers, which a cut link
- * would also explain.
+ * The reason why the trial of an upgrade failed. `isOfContact` means that the host lost contact with other peers, which
+ * a cut link would also explain.
  */
 export type Fault = { readonly why: string; readonly isOfContact?: boolean }
 
@@ -66,13 +67,13 @@ export type UpgradeRecord = {
    * the system.
    */
   readonly os?: string | undefined
-  /** The last stable revision, to which the host rolls back. Its release is the proven release. */
+  /** The last stable revision, to which the host rolls back. Its release is the last known-good (proven) release. */
   readonly kept: Stamp & Omit<Setup, 'release'>
   readonly trial?: Trial | undefined
   readonly failed?: { readonly revision: number; readonly why: string } | undefined
   /** A revision that was rolled back once because the host lost contact. It gets one more attempt. */
   readonly doubted?: number | undefined
-  /** Why the last attempt has ended without a result. */
+  /** Why the last attempt to upgrade this host has ended without a result. */
   readonly note?: string | undefined
 }
 
@@ -101,8 +102,8 @@ export type Upgrades = {
   /** The host's processor architecture, as Debian names it. */
   readonly arch: string
   /**
-   * The feature level of the proven release, if it was lower than the running release's level when this process
-   * started.
+   * The feature level of the last known-good release, if it was lower than the running release's level when this
+   * process started.
    */
   readonly heldLevel: number | undefined
   /** The path to which a release's archive is written before it is staged. */
@@ -118,13 +119,13 @@ export type Upgrades = {
    */
   stage(release: string, mayBeOlder: boolean, done: Done<void>): void
   /**
-   * Selects the release and configuration for the peer's next start. The release must be the staged or the proven
-   * release.
+   * Selects the release and configuration for the peer's next start. The release must be the newly unpacked (staged) or
+   * the last known-good (proven) release.
    */
   use(setup: Omit<Setup, 'os'>, done: Done<void>): void
   /**
-   * Has dpkg install the current release, which thereby becomes the proven release. A later rollback to the present
-   * setup then needs no disk space.
+   * Has dpkg install the current release, which thereby becomes the last known-good (proven) release. A later rollback
+   * to the present setup then needs no disk space.
    */
   keep(done: Done<void>): void
   /** Runs one step of an operating system change. It is absent if `upgrade.osCommand` is not configured. */

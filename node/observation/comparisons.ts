@@ -16,9 +16,12 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Liveness } from './liveness.ts'
 
-/** The timeout of a comparison: enough for the largest answer at 0.5 Mbit/s. */
+/**
+ * The timeout for comparing the known members and site digests with another peer: enough for the largest answer at 0.5
+ * Mbit/s.
+ */
 const ANSWER_MS = 10_000
-/** Peers that come back within this time cause only one comparison. */
+/** Peers that come back within this time cause only one comparison of the gossiped state. */
 const RETURNED_MS = 500
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
@@ -36,9 +39,12 @@ export class Comparisons {
   readonly #deps: Dependencies
   readonly #tasks: Tasks
   readonly #asking = new SingleFlight()
-  /** How many changes this peer had seen when it last compared with each connected peer. */
+  /** How many changes of members and digests this peer had seen when it last compared them with each connected peer. */
   readonly #compared = new Map<PeerId, number>()
-  /** Connected peers whose checksums differed, and which this peer still has to ask. */
+  /**
+   * The connected peers whose checksums of the gossiped state differed, and which this peer still has to ask for the
+   * differences.
+   */
   readonly #owed = new Set<PeerId>()
 
   constructor(ports: Ports, deps: Dependencies) {

@@ -174,7 +174,10 @@ export class Liveness {
     }
   }
 
-  /** Whether a peer is at another site of a quiet mesh, and a request would reach it, if necessary after a dial. */
+  /**
+   * Whether a peer is at another site of a quiet mesh (one that dials most remote peers only on demand), and a request
+   * would reach it, if necessary after a dial.
+   */
   isQuiet(peer: PeerId): boolean {
     const m = this.#membership
     const hasFailed = m.droppedMs.has(peer) && (dropped(m, peer) || chosenOf(m)?.standing.has(peer) === true)

@@ -253,7 +253,7 @@ export type MetricValues = {
 const SERIES_MAX = 1_024
 
 export function render(values: Partial<MetricValues>, done: Done<string>): void {
-  // The first scrape loads the library, which saves memory on peers that are never scraped.
+  // The first scrape loads prom-client, which saves memory on peers that are never scraped.
   import('prom-client')
     .then(({ Counter, Gauge, Registry }) => {
       const registry = new Registry()

@@ -1,7 +1,7 @@
 /**
  * Fetches the digests that are overdue at this peer, because it was stopped or cut off, or a message was lost. In a
- * large mesh the next digests take minutes, so this peer asks its neighbours, one at a time. In a quiet mesh,
- * comparisons.ts decides which digests to fetch from which peer.
+ * large mesh the next digests take minutes, so this peer asks its neighbours, one at a time. In a quiet mesh, where
+ * digests are published only on a change, comparisons.ts decides which digests to fetch from which peer.
  *
  *   some are overdue ──ask a connected peer──▶ it had newer digests ──▶ ask for the rest at once
  *                                              it had none          ──▶ wait, twice as long each time

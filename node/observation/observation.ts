@@ -143,7 +143,7 @@ export class Observation {
   /** When a peer of this site was last known to lead it. */
   #ledMs: number
   #digestedFacts = ''
-  /** The newest digest that this peer has published to a quiet mesh. */
+  /** The newest digest that this peer has published to a quiet mesh, in which digests are published only on a change. */
   #published: Digest | undefined
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
@@ -316,7 +316,7 @@ export class Observation {
     )
   }
 
-  /** Returns the printed epoch that the site's second newest digest has for a VM. */
+  /** Returns a VM's epoch, as text, from the site's second newest digest. */
   earlierEpoch(site: string, vm: VmId): string | undefined {
     return earlierEpoch(this.#reports, site, vm)
   }
@@ -337,7 +337,8 @@ export class Observation {
   /** Returns the VMs that gossip leaves out. `source` is a host of this site, or another site. */
   moreVms(source: string): { vms: ReadonlyMap<VmId, ReportedVm>; ageMs: number } | undefined {
     const digest = this.digest(source)?.digest
-    // If the digest lists all VMs, a stored answer is from a time when the site had more, so it is ignored.
+    // If the digest lists all VMs, a stored list of further VMs is from a time when the site had more, so it is
+    // ignored.
     if (digest !== undefined && digest.vmsTotal <= digest.vms.length) return undefined
     const answer = this.#moreVms.get(source)
     return answer && { vms: answer.vms, ageMs: Math.round(this.#ports.clock.nowMs() - answer.atMs) }
@@ -448,8 +449,8 @@ export class Observation {
   }
 
   /**
-   * Publishes the site's digest. An `early` digest, or a digest in a quiet mesh, is published only if its facts have
-   * changed.
+   * Publishes the site's digest. An `early` digest, or any digest from the feature level QUIET on, is published only if
+   * more than its measurements has changed.
    */
   #publishDigest(own: Digest, early: boolean): void {
     const { broadcast, clock, dice } = this.#ports

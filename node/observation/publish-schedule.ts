@@ -4,8 +4,8 @@
  *
  * Every digest goes to every peer of the mesh, so the sites share one bandwidth budget, DIGEST_BYTES_PER_S. A digest
  * uses up its site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next
- * digest follows after that. Changes may be published up to DIGESTS_AHEAD_MAX digests ahead of the share. In a quiet
- * mesh, a digest that is due is published only if its facts have changed.
+ * digest follows after that. Changes may be published up to DIGESTS_AHEAD_MAX digests ahead of the share. From the
+ * feature level QUIET on, a digest that is due is published only if more than its measurements has changed.
  *
  * A rollout waits for the reports of its sites, so the first digest with each result of a revision does not count
  * against the share.

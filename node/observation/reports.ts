@@ -144,10 +144,11 @@ function keepNewest<T extends Sample | Report>(
   const last = kept.get(key)
   if (last !== undefined) {
     const difference = compare(orderOf(report, nowMs), orderOf(last.value, last.atMs))
-    // After a long silence lower numbers are accepted: the author's clock was set back, or its group was recovered.
+    // After a long silence a report with a lower term, start time or sequence number is accepted: the author's clock
+    // was set back, or its group was recovered.
     if (difference === 0 || (difference < 0 && nowMs - last.atMs < SILENCE_MS)) return 'ignore'
-    // Ignore a report that is much older than the stored report. A peer that missed a reset of the numbers could
-    // otherwise bring back the report from before the reset.
+    // Ignore a report that is much older than the stored report. A peer that missed a reset of the author's term or
+    // start time could otherwise bring back the report from before the reset.
     if (last.atMs - nowMs >= SILENCE_MS) return 'ignore'
   }
   kept.set(key, { value: report, atMs: nowMs })
@@ -201,13 +202,13 @@ export function digestOf(
   if (last === undefined || digest === undefined) return undefined
   const ageMs = nowMs - last.atMs
   const { author, everyMs, quiet } = last.value
-  // If the author is gone, the site's next leader publishes at once. So an unreachable author means that a digest is
-  // missing.
+  // If the digest's author is gone, the site's next leader publishes at once. So an unreachable author means that a
+  // digest is missing.
   const isMissing = !isReachable(author) || (quiet !== true && ageMs > 3 * everyMs)
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }
 
-/** Returns the printed epoch that the site's second newest digest has for a VM. */
+/** Returns a VM's epoch, as text, from the site's second newest digest. */
 export function earlierEpoch({ earlierDigests }: Reports, site: string, vm: VmId): string | undefined {
   const earlier = earlierDigests.get(site)
   return earlier && open(earlier)?.vms.find(({ id }) => id === vm)?.epoch

@@ -26,7 +26,10 @@ import { addToPeriods, HOUR_MS, type Periods, usualBytesPerHour } from './traffi
 import { monthAt, type Months, newMonth, remainingMs, startOf, sum, turnTo } from './traffic-months.ts'
 
 const TICK_MS = 10_000
-/** The counts are written after this time, or once they have grown by these bytes or by this share. A crash loses no more. */
+/**
+ * The traffic counts are written to disk after this time, or once they have grown by these bytes or by this share. A
+ * crash loses no more.
+ */
 const UNSAVED = { ms: 15 * 60_000, bytes: 4e6, share: 0.1 }
 /** Older samples are ignored, so that the last sample of a host that is down does not count in the next month too. */
 const SAMPLE_AGE_MS_MAX = 60_000
@@ -48,7 +51,7 @@ const stored = codec(
     lateMs: optional(counter),
     periods: list(record({ ms: counter, bytes: counter, ended: list(counter, PERIODS_MAX) }), PERIODS_MAX),
   }),
-  // The size limit fits two months of the largest site.
+  // The size limit fits two months of traffic counts of the largest site.
   512 * 1024,
 )
 

@@ -13,9 +13,9 @@ const ORDERED: readonly Purpose[] = ['moves', 'images']
 const STEADY = PURPOSES.filter((each) => !SCHEDULED.includes(each) && !ORDERED.includes(each))
 
 /**
- * For each set of purposes, the rate comes from the last row that has at least `needs` complete periods. Longer periods
- * also catch rare traffic. A first replica takes hours, and a move may reach into a second day, so their rows need more
- * than twice that long.
+ * The periods over which traffic is measured. For each set of traffic purposes, the usual rate comes from the last row
+ * that has at least `needs` complete periods. Longer periods also catch rare traffic. A first replica takes hours, and
+ * a move may reach into a second day, so their rows need more than twice that long.
  */
 const ROWS = [
   { purposes: STEADY, periodMs: MINUTE_MS, needs: 2, keeps: 30 },

@@ -42,8 +42,8 @@ import { hostFleetOf } from '../state/mesh-fleets.ts'
 type Dependencies = {
   readonly network: Pick<Network, 'authority' | 'border' | 'knownPeers' | 'patience' | 'permissions' | 'rpc'>
   /**
-   * Returns the observation part. It is a getter because that part is created after the groups, whose state it
-   * publishes.
+   * Returns the component that tracks liveness and digests. It is a getter because that component is created after the
+   * groups, whose state it publishes.
    */
   observation(): Pick<Observation, 'digest' | 'liveness'>
   /** Called when the committed state of a group has changed. */
@@ -218,7 +218,7 @@ export class Groups {
       mayVote: (from, group, generation) => {
         const { mesh } = this.agreement
         if (group.name !== mesh.name) return permissions.mayVote(from, group)
-        // A peer whose site was limited a moment ago still has to hand its vote over.
+        // A peer whose site was limited to its own log a moment ago still has to hand its vote over.
         if (generation === mesh.generation) return authority.trusts(from) || mesh.isMember(from)
         return authority.accepts(from, generation)
       },

@@ -72,8 +72,8 @@ type Dependencies = {
   readonly mismatch: string | undefined
   readonly isReplaced: () => boolean
   /**
-   * Returns the observation part. It is a getter because that part is created after the guests, whose state it
-   * publishes.
+   * Returns the component that tracks liveness and host samples. It is a getter because that component is created after
+   * the guests, whose state it publishes.
    */
   observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
   handOver(): Pick<HandOver, 'ready' | 'steer'>
@@ -435,8 +435,8 @@ export class Guests {
   }
 
   /**
-   * Whether the named VM, on which another VM depends, is not seen running. A barred VM will not start, so nothing
-   * waits for it.
+   * Whether the named VM, on which another VM depends, is not seen running. Nothing waits for a VM that is barred from
+   * starting.
    */
   #isUnmet(name: string): boolean {
     const vm = Object.values(this.#deps.agreement.site.state.vms).find((each) => each.name === name)

@@ -40,8 +40,8 @@ type Dependencies = {
   /** Returns the peers that a request can reach, if necessary after a dial. */
   readonly reached: () => PeerId[]
   /**
-   * Returns the guests part, whose references keep images here. It is a getter because that part fetches images, and so
-   * is created later.
+   * Returns the component that manages this host's VMs, whose references keep images here. It is a getter because that
+   * component fetches images, and so is created later.
    */
   guests(): {
     readonly vms: Vms
@@ -54,8 +54,9 @@ type Dependencies = {
 }
 
 /**
- * The longest time that a move waits for block lists; the guest runs meanwhile. Half of a guest's memory is blocks of
- * its disks, which the lists identify. Sending those blocks over a slow link would take longer than this wait.
+ * The longest time that a move waits for the lists of the images' block hashes; the guest runs meanwhile. Half of a
+ * guest's memory is blocks of its disks, which the lists identify. Sending those blocks over a slow link would take
+ * longer than this wait.
  */
 const INDEXED_MS = 30_000
 

@@ -23,7 +23,10 @@ type Dependencies = {
   /** The reason why this peer must not act on its data folder, or undefined if it may. */
   readonly mismatch: string | undefined
   readonly left: () => void
-  /** Returns the groups part. It is a getter because groups communicate through the network, and so are created later. */
+  /**
+   * Returns the component that runs the Raft groups. It is a getter because groups communicate through the network, and
+   * so are created later.
+   */
   groups(): { readonly agreement: Agreement; siteOf(group: string): string | undefined }
 }
 

@@ -149,8 +149,8 @@ export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>
 }
 
 /**
- * Returns the VMs of a site that have ties by site. When the site is lost, they follow the first of them that is
- * brought back.
+ * Returns the VMs of a site that have an `apart` or `together` rule by site. When the site is lost, they follow the
+ * first of them that is brought back.
  */
 export const tiedAt = (mesh: MeshState, site: string): VmId[] =>
   Object.keys(mesh.tied ?? {}).filter((id) => homeOf(mesh, id).site === site)

@@ -156,7 +156,10 @@ export function whyUnable(spec: string, has: Abilities | undefined, mesh?: MeshS
   return firstDefined(NEEDS, (need) => need(parsed, has, mesh))
 }
 
-/** Does the check of `whyUnable` on the host itself, which can also tell which spec keys its release does not support. */
+/**
+ * Returns why this host cannot run the VM. Unlike `whyUnable`, it can also tell which spec keys its release does not
+ * support.
+ */
 export function whyUnableHere(spec: string, has: Abilities | undefined, mesh: MeshState): Words | undefined {
   if (has === undefined) return undefined
   const [key] = unsupportedIn({ spec })

@@ -25,7 +25,10 @@ export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[
   return layout === 1 ? { ...spec, cpuModel } : { ...spec, cpuModel, machine: layout }
 }
 
-/** Whether the host counts for the choice. A host without a hypervisor takes no VM, so its CPU does not matter. */
+/**
+ * Whether the host counts for the choice of a new VM's machine layout and CPU model. A host without a hypervisor takes
+ * no VM, so its CPU does not matter.
+ */
 const hasSay = ({ capacity }: Host): boolean => capacity.driver !== 'none'
 
 function layoutNeededBy(spec: NewSpec): Layout {

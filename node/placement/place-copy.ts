@@ -22,7 +22,8 @@ export function placeCopy(
 ): { host: PeerId } | Reason {
   const { hosts, request: whole } = afterLoss(vm, all)
   const stored = { ...whole, cpus: 0, memoryMiB: 0, isLastResort: true }
-  // The requests go from strict to lenient. The last has no rules and no devices, because a copy runs no guest.
+  // The placement requests go from strict to lenient. The last has no rules and no devices, because a copy runs no
+  // guest.
   const requests = [
     whole,
     { ...whole, isLastResort: true },
@@ -77,7 +78,7 @@ function afterLoss(vm: SiteVm, hosts: readonly Host[]): { hosts: readonly Host[]
     const host = standbyOf(each)
     return host !== undefined && each.id < vm.id ? [{ ...each, host }] : []
   })
-  // A group that is on two hosts, as between its moves, is no reason for a new copy.
+  // A `together` group that is split over two hosts, as between its moves, is no reason to choose a new standby.
   const following = [...lost, ...boundTo(vm, all, ({ by }) => by === 'host')]
     .map(({ id }) => id)
     .filter((id) => !taken.some((each) => each.id === id))

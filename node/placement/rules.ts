@@ -22,9 +22,12 @@ import type { Cause } from '../../protocols/causes.ts'
 
 type Row = {
   readonly valueOf: (host: Host, name: string) => string | undefined
-  /** Describes the host's value, for the text of a refusal. */
+  /** Describes the host's value for this kind of placement clause, for the text of a refusal. */
   readonly say: (value: string | undefined, name: string) => string
-  /** For a value that is in no Raft log, tells whether the caller has looked it up. If not, the clause is not checked. */
+  /**
+   * For a fact about a host that is in no Raft log, tells whether the caller has looked it up. If not, the placement
+   * clause is not checked.
+   */
   readonly isPublished?: (host: Host) => boolean
 }
 

@@ -26,7 +26,10 @@ const VMS_AT_ONCE = 8
 
 const sizeOf = ({ cpus, diskBytes, memoryMiB }: Size): Size => ({ cpus, memoryMiB, diskBytes })
 
-/** Translates a host for the planner. All its committed resources count as `held`. */
+/**
+ * Translates a host for the planner. All its committed resources count as `held`, which means that the planner cannot
+ * move them.
+ */
 export const snapshotHost = ({ available, capacity, committed, id, name, why }: Host): SnapshotHost => ({
   id,
   name,
@@ -138,8 +141,8 @@ function takenFrom(hosts: ReadonlyMap<string, Host>, host: Host, vm: SiteVm): Sn
 }
 
 /**
- * Corrects the refusal of the VM's own host. Only a broken rule makes a VM leave its host, and rules about round-trip
- * times do not count, because those times fluctuate.
+ * Corrects the entry for the VM's own host among the hosts that refuse the VM. Only a broken rule makes a VM leave its
+ * host, and rules about round-trip times do not count, because those times fluctuate.
  */
 function withOwnHost(
   refusals: ReadonlyMap<string, Words>,

@@ -43,7 +43,7 @@ type Action = (local: LocalVm, ports: ActionPorts) => Routine
 
 /**
  * Describes the copy of the disks that stays on this host. If the disks were captured for a move under this grant, they
- * have not changed since, so the promise's images are their content.
+ * have not changed since, so their content is the images that this host's promise for that move names.
  */
 function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
   const isLast =
@@ -163,7 +163,7 @@ function* start(local: LocalVm, ports: ActionPorts): Routine {
   yield* ports.steps.wait<void>(vm, 'start.check', (done) => ports.drivers.checkStart(grant, done))
   yield* changeDisks(grant, ports)
   const config = yield* prepareMachine(ports, { ...grant, disks: sourcesOf(grant) })
-  // A record that was applied in the meantime may have ended the grant.
+  // A log entry that was applied in the meantime may have ended this host's grant to run the VM.
   const { kind, why } = ports.plan(local)
   if (kind !== 'start')
     refuse({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' })
@@ -235,7 +235,8 @@ function* archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks, guests }: Ac
   const point = grant && replaced && { ...replaced, ...guest, cause: 'replaced', name: grant.name }
   const terms = { atMs: clock.wallMs(), content: [], ...(point && { point }) }
   const label = `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`
-  // If the VM was recovered during its move to this host, a machine that is not reported still waits for its memory on these disks.
+  // If the VM was recovered during its move to this host, a machine that the driver does not report still waits for its
+  // memory on these disks.
   yield* waitFor((done) => guests.kill(vm, done))
   yield* waitFor((done) => disks.archive(vm, label, terms, done))
 }
@@ -244,7 +245,7 @@ function* prepareDisks(local: LocalVm, { deps, disks, steps }: ActionPorts): Rou
   const { vm, grant } = local
   const origin = grant?.origin
   if (grant !== undefined && !disks.has(vm) && isFromCopy(grant, deps)) {
-    // The grant may have more disks than the copy, and the images of those disks have not been fetched yet.
+    // The grant may have more disks than the synchronous copy, and the images of those disks have not been fetched yet.
     local.hasImages = false
     return yield* steps.wait<void>(vm, 'copy.promote', (done) => deps.promoteCopy(grant, done))
   }

@@ -121,7 +121,8 @@ export class Grants {
       // Failures and a shutdown under the old grant say nothing about the new grant.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
-    // A new disk update resets the failures, so that a rollback does not wait for the backoff after a failed start.
+    // A new disk update from the VM's fleet resets the VM's failures, so that a rollback does not wait for the backoff
+    // after a failed start.
     if (grant.renewal && grant.renewal.id !== local.grant?.renewal?.id) Object.assign(local, NO_FAILURES)
     // A changed spec resets the backoff, because it may fix the cause of failed starts, such as a port that is taken.
     if (grant.spec !== local.grant?.spec) Object.assign(local, { failures: 0, retryAtMs: 0 })

@@ -45,7 +45,8 @@ export function noteExit(
 ): boolean {
   const { machine, operation } = local
   const order = machine === undefined ? 0 : compareEpochs(epoch, machine.epoch)
-  // A held guest that ended while it was being woken already had its new epoch, so a higher epoch matches too.
+  // A guest that was paused for a move, and ended while it was being resumed, already had its new epoch, so a higher
+  // epoch matches too.
   if (order !== 0 && !(machine?.state === 'held' && order > 0)) return false
   local.machine = undefined
   // When an operation discards a held machine, which is a move's leftover copy of the memory, the guest itself has not

@@ -16,11 +16,11 @@ import type { Tasks } from '../base/tasks.ts'
 import type { Guests, Machine } from '../drivers/guests.ts'
 
 /**
- * The time after which the search is overdue, well below systemd's timeout for a start. A guest answers in
- * milliseconds, and a hung guest is waited for 3 s.
+ * The time after which the search for running guests is overdue, well below systemd's timeout for a start. A guest
+ * answers in milliseconds, and a hung guest is waited for 3 s.
  */
 const SEARCH_MS = 30_000
-/** The delay before the search is repeated after a failure, such as a folder that cannot be read. */
+/** The delay before the search for running guests is repeated after a failure, such as a folder that cannot be read. */
 const RETRY_MS = 5_000
 
 const SEARCH = "its host's search for running guests"
@@ -30,7 +30,7 @@ type Listener = {
   found(machines: readonly Machine[]): void
   /** Called after `found`, with the guests of VMs for which the first search had failed. */
   foundLater(machines: readonly Machine[]): void
-  /** Called when the search fails or takes too long: at most once, and before `found`. */
+  /** Called when the search for running guests fails or takes too long: at most once, and before `found`. */
   overdue(why: string): void
 }
 

@@ -199,8 +199,9 @@ export class HostReport {
   }
 
   /**
-   * Returns the grants that may be presented. An unconfirmed grant came with a replaced data folder. If its guest does
-   * not run and the site has no record of the VM, the VM was probably deleted since, so that grant is left out.
+   * Returns the grants that this host may present to a recovered Raft group. An unconfirmed grant came with a replaced
+   * data folder. If its guest does not run and the site has no record of the VM, the VM was probably deleted since, so
+   * that grant is left out.
    */
   #grants(): Grant[] {
     const { agreement, unconfirmedGrants, vms } = this.#deps

@@ -38,8 +38,8 @@ type Owner = { readonly name: string; readonly project?: string | undefined }
 export type Opened = { readonly values: SecretValues; readonly envelope: string }
 
 /**
- * The timeout for asking another host in the LAN to add this host to an envelope. The request that stores user data
- * waits for this, and must not time out.
+ * The timeout for asking another host in the LAN to add this host to the recipients of sealed secrets. The request that
+ * stores user data waits for this, and must not time out.
  */
 const SHARE_MS = 2_000
 
@@ -55,8 +55,8 @@ export class HostSecrets {
   }
 
   /**
-   * The port for user data, wrapped so that `put` first gets this host added to the envelope. A standby needs the
-   * secrets when the VM's host no longer answers.
+   * The port for user data, wrapped so that `put` first gets this host added to the recipients of the VM's sealed
+   * secrets. A standby needs the secrets when the VM's host no longer answers.
    */
   get files(): UserDataFiles {
     const { userData } = this.#ports
@@ -100,8 +100,8 @@ export class HostSecrets {
   }
 
   /**
-   * Opens the VM's envelope, or else its fleet's newest envelope. A spare host restores the VM from a recovery point
-   * that was sealed only for the earlier hosts.
+   * Opens the VM's envelope of sealed secrets, or else its fleet's newest envelope. A spare host restores the VM from a
+   * recovery point that was sealed only for the earlier hosts.
    */
   #openAny(vm: VmId, owner: Owner, envelopes: readonly string[], done: Done<Opened>): void {
     this.open(owner, envelopes, (opened) => {

@@ -19,7 +19,7 @@ export type Wanted = {
   readonly promised: Epoch | undefined
   /** The highest epoch in any replicated record, and whether that record names this host. */
   readonly agreed: { readonly epoch: Epoch; readonly here: boolean } | undefined
-  /** Whether a spare has replaced this host, which then receives no more of its site's log. */
+  /** Whether a spare host has replaced this host, which then receives no more of its site's log. */
   readonly isReplaced?: boolean | undefined
   readonly deleting: boolean
   /**

@@ -21,7 +21,7 @@ type Ports = ShutdownPorts & {
   readonly vms: () => readonly LocalVm[]
   /** Names the work on the VM that an operator's command must wait for, if any. */
   busyWith(local: LocalVm): string | undefined
-  /** Names the search that a command must wait for while it is unknown whether the VM has a guest. */
+  /** Names the search for running guests that a command must wait for while it is unknown whether the VM has a guest. */
   search(vm: VmId): string | undefined
   readonly whileAlone: Dependencies['whileAlone']
   readonly reconcile: () => void

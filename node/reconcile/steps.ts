@@ -36,15 +36,15 @@ export const STEPS = {
   'disks.change': ['the change of its disks', 'removes', 120_000],
   // This step handles only two small files and one record.
   'origin.prepare': ['the reading of its recovery point', 'creates', 60_000],
-  // This step may have to roll a copy that was catching up back to its last consistent content.
+  // This step may have to roll a synchronous copy that was catching up back to its last consistent content.
   'copy.promote': ['the takeover of its synchronous copy', 'creates', 120_000],
   'disks.archive': ['the renaming of its disks', 'removes', 120_000],
   // ext4 takes minutes to free the blocks of a terabyte.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
   // This check reads only a few small files of the host.
   'start.check': ['the check of its host', 'none', 60_000],
-  // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, whose errors name the
-  // cause.
+  // The probe of QEMU, the wait for the lock of an earlier keeper, and QEMU's first answer have shorter timeouts, whose
+  // errors name the cause.
   'guests.start': ['the start of its guest', 'creates', 60_000],
   // This deadline is added to the time that the guest gets to shut down.
   'guests.powerOff': ['the shutdown of its guest', 'stops', 30_000],
@@ -145,7 +145,7 @@ export class Steps {
 
   /**
    * Runs a step with its deadline. `done` is called once: with the outcome, with TIMEOUT at the deadline, or with BUSY
-   * because of a late step.
+   * because an earlier step is still running past its deadline.
    */
   run<T>(vm: VmId, name: StepName, work: Work<T>, done: Done<T>, graceMs = 0): void {
     const [what, , deadlineMs] = STEPS[name]

@@ -569,7 +569,8 @@ export class Vms {
 
   /**
    * Compares the disks on this host with the grant. Disks are stale after the host was restored from a backup. They
-   * count as current if the site's record is unproven, because that record may itself be older than the disks.
+   * count as current if this host may not take a grant from the site's record, because that record may itself be older
+   * than the disks.
    */
   #compareFound(local: LocalVm): DiskMatch {
     const { vm, grant } = local
@@ -601,13 +602,13 @@ export class Vms {
     if (this.#isAheadOfLog(local)) return
     const wish = openWish(local.grant, record)
     if (wish !== undefined) return this.#deps.proposeWish(id, wish)
-    // Once the record says `stopped`, the local flag is not needed. When the record changes to `running` again, an
-    // operator wants the VM started.
+    // Once the site's record says `stopped`, this host need not remember that the guest shut itself down. When the
+    // record changes to `running` again, an operator wants the VM started.
     if (record.wanted === 'stopped') local.hasPoweredOff = false
     if (local.hasPoweredOff && record.move === undefined) this.#deps.proposeStopped(id)
   }
 
-  /** Deletes the VM's promise if its move was cancelled. */
+  /** Deletes this host's promise not to run the VM again, if the move for which it was made was cancelled. */
   #checkPromise(local: LocalVm): void {
     const m = local.promise?.m
     if (m !== undefined && this.#deps.moveOutcome(local.vm, m) === 'cancelled')

@@ -51,7 +51,7 @@ export type Dependencies = {
    * has not heard from its groups yet.
    */
   blocked(): string | undefined
-  /** Whether a spare has replaced this host. */
+  /** Whether a spare host has replaced this host. */
   readonly isReplaced?: () => boolean
   /** Returns why the VM may not be started despite its grant, which came with a replaced data folder. */
   whyUnconfirmed(vm: VmId): string | undefined
@@ -188,8 +188,8 @@ function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): 
     const m = moveOfAttempt(arrived)
     const outcome = deps.moveOutcome(vm, m)
     if (outcome === 'cancelled') return 'void'
-    // The grant is written only after the take is committed. Equal epochs count too, because a wake that a crash
-    // interrupted has already given the machine the new epoch.
+    // The grant is written only after the log entry that completes the move is committed. Equal epochs count too,
+    // because a wake that a crash interrupted has already given the machine the new epoch.
     if (isTaken(grant, machine)) return 'ours'
     // After a restart the logs are replayed from an older state, so a move that is missing from them is not necessarily
     // over.

@@ -14,13 +14,16 @@ export type Wish = NonNullable<Grant['wish']>
 export const withWish = (grant: Grant, wish: Wish): Grant => ({ ...grant, wanted: wish.wanted, wish })
 
 /**
- * Returns the timestamp of a new wish. It is later than every command that this host knows of, even if the host's clock
- * is behind.
+ * Returns the timestamp of a new wish, which is a start or stop requested while the site has no majority. It is later
+ * than every command that this host knows of, even if the host's clock is behind.
  */
 export const wishTime = (wallMs: number, { wish }: Grant, { askedMs = 0 }: SiteVm): number =>
   Math.max(Math.round(wallMs), askedMs + 1, (wish?.atMs ?? 0) + 1)
 
-/** Returns the grant's wish if the site's log has not decided on it yet. */
+/**
+ * Returns the grant's wish (a start or stop requested while the site had no majority) if the site's log has not decided
+ * on it yet.
+ */
 export function openWish(grant: Grant | undefined, record: SiteVm): Wish | undefined {
   const wish = grant?.wish
   if (grant === undefined || wish === undefined || record.deleting) return undefined

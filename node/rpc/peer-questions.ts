@@ -183,7 +183,7 @@ export const PEER_QUESTIONS = {
        * does not report it.
        */
       unsureBytes: z.number().optional(),
-      /** This is the slowness of the answering host (node/base/slowness.ts). An older peer does not report it. */
+      /** How slow the CPU of the answering host is (node/base/slowness.ts). An older peer does not report it. */
       slowness: z.number().positive().optional(),
       bytesPerSecond: z.number().nullable(),
     }),
@@ -272,7 +272,10 @@ export const PEER_QUESTIONS = {
        */
       twins: z.array(foundVm.extend({ isActive: z.boolean() })).optional(),
       deleted: z.array(z.string().regex(VM_ID)).optional(),
-      /** In a lookup by id, a host that has not reported its VMs since the log was recovered, and so may have a twin. */
+      /**
+       * In a lookup by id, a host that has not reported its VMs since the log was recovered, and so may have a VM with
+       * the same machine identity.
+       */
       unheard: z.string().max(128).optional(),
       /** Set if no leader has confirmed that this peer's log is current. */
       isStale: z.boolean().optional(),

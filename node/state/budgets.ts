@@ -48,7 +48,10 @@ export function budgetState(
 export const isCurrent = ({ untilMs }: BudgetReport, wallMs: number): boolean =>
   wallMs < untilMs + OUTDATED_MS
 
-/** Returns the report that counts for a site: the worst state, and then the smallest budget. */
+/**
+ * Returns which of the traffic budget reports of a site's peers counts for the site: the worst state, and then the
+ * smallest budget.
+ */
 export const worstOf = (reports: readonly BudgetReport[]): BudgetReport | undefined =>
   reports.toSorted(
     (a, b) => BUDGET_STATES.indexOf(b.state) - BUDGET_STATES.indexOf(a.state) || a.bytes - b.bytes,

@@ -36,8 +36,8 @@ type Row<State, F extends Fields, Answer> = {
   /**
    * What a recovery does with an entry that is not known to be committed. The lost leader may have committed and
    * acknowledged such an entry, or the rest of the group may have overwritten it. So a command that ends something is
-   * `dropped`: a take, a cancel or a deletion that was never committed would let a VM run twice, or lose it. A command
-   * that only adds something is `applied`.
+   * `dropped`: a move's take or cancel, or a deletion, that was never committed would let a VM run twice, or lose it. A
+   * command that only adds something is `applied`.
    */
   readonly uncommitted: 'applied' | 'dropped'
   /**
@@ -53,8 +53,8 @@ type Row<State, F extends Fields, Answer> = {
 }
 
 /**
- * Makes the builder of rows, used as `meshRow(fields)(rest)`. With two calls, the compiler knows the fields when it
- * checks `by` and `apply`.
+ * Makes the builder of rows, each of which defines one replicated command. It is used as `meshRow(fields)(rest)`. With
+ * two calls, the compiler knows the fields when it checks `by` and `apply`.
  */
 const rowOf =
   <State>() =>
@@ -63,7 +63,10 @@ const rowOf =
 export const meshRow = rowOf<MeshState>()
 export const siteRow = rowOf<SiteState>()
 
-/** A row of any kind. Its command is `never`, because only the codec knows that a command fits its row. */
+/**
+ * The row (definition) of any replicated command. Its command is `never`, because only the codec knows that a command
+ * fits its row.
+ */
 export type AnyRow<State, Answer = unknown> = Pick<
   Row<State, Fields, Answer>,
   'fields' | 'level' | 'uncommitted'

@@ -14,8 +14,8 @@ import { SITE_VMS_MAX } from '../../protocols/limits.ts'
 import type { SiteState, SiteVm } from './site.ts'
 
 /**
- * Updates the drain entries of a VM whose move is committed. Call it while the VM's record still has the old host and
- * its `move`.
+ * Updates the list of hosts from which drains have moved a VM, when a move of the VM is committed. Call it while the
+ * VM's record still has the old host and its `move`.
  */
 export function noteDeparture(state: SiteState, { host, id, move, name }: SiteVm, level: number): void {
   if (level < PLACEMENT || move === undefined) return
@@ -31,7 +31,8 @@ export function noteDeparture(state: SiteState, { host, id, move, name }: SiteVm
     ...all.filter(({ vm }) => vm !== id),
     ...homes().map((from) => ({ vm: id, name, from, at: move.host })),
   ]
-  // This log does not learn what becomes of a VM at another site, so the oldest entries are dropped to bound the list.
+  // This log does not learn what becomes of a VM at another site, so the list of drained VMs is bounded by dropping its
+  // oldest entries.
   if (entries.length > 0) state.drained = entries.slice(-SITE_VMS_MAX)
   else delete state.drained
 }

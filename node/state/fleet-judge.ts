@@ -45,9 +45,9 @@ export type Rollout = {
 }
 
 export type Verdict = {
-  /** The next step. `stall` means waiting for sites that are unavailable. */
+  /** The rollout's next step. `stall` means waiting for sites that are unavailable. */
   readonly step: 'withdraw' | 'pause' | 'resume' | 'promote' | 'wait' | 'stall'
-  /** The sites that are the reason for the step. */
+  /** The sites that are the reason for the rollout's next step. */
   readonly sites: readonly string[]
 }
 
@@ -105,7 +105,7 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
 }
 
 export function resultOf({ contact, report }: JudgedSite, number: number): Result {
-  // The states `held` and `left` apply whichever revision the report is about.
+  // A site's rollout states `held` and `left` apply whichever revision the report is about.
   if (report?.state === 'held' || report?.state === 'left') return 'unavailable'
   const result = report?.target === number ? RESULTS[report.state] : 'pending'
   if (contact === 'reachable' || result === 'passed' || result === 'failed') return result

@@ -17,7 +17,7 @@ type Held = {
   readonly arriving: readonly SiteVm[]
   /** The VMs whose synchronous copy is on the host. */
   readonly copies: readonly SiteVm[]
-  /** The free volumes whose images the host stores. */
+  /** The unattached volumes whose images the host stores. */
   readonly volumes: readonly string[]
   /**
    * The volumes whose data is still in the host's disks or synchronous copy of a VM that was taken over or deleted by

@@ -46,8 +46,8 @@ export const someSites = record({
   names: list(name, STOPPED_BY_MAX),
   atMs: publishedFields.atMs,
   /**
-   * The failure that the first of these sites has reported. It is stored because the site stops reporting it after its
-   * rollback.
+   * The failure that the first of the sites that stopped the rollout has reported. It is stored because the site stops
+   * reporting it after its rollback.
    */
   why: optional(text(300, 0)),
 })
@@ -56,7 +56,7 @@ const listedRevision = record({
   ...publishedFields,
   /** The sites because of which the leader has paused or withdrawn the revision. Absent if an operator has done so. */
   stoppedBy: optional(someSites),
-  /** How the revision's rollout has ended; absent while the revision is the candidate. */
+  /** How the revision's rollout has ended; absent while the revision is still being rolled out. */
   end: optional(oneOf('stable', 'withdrawn', 'superseded')),
 })
 export type ListedRevision = Of<typeof listedRevision>

@@ -105,12 +105,15 @@ export const recovered = record({ origin, was: name, atMs: wallMs, lostMs: wallM
 const moveShape = record(
   withVmRecord({
     ...moveFields,
-    /** The VM's spec. It is emptied by a cancel, because no host will then start the VM from it. */
+    /** The VM's spec. It is emptied when the move is cancelled, because no host will then start the VM from it. */
     spec: text(SPEC_BYTES_MAX, 0),
     state: oneOf('intended', 'taken', 'cancelled'),
     why: text(300, 0),
     disks,
-    /** The generation of the mesh's group at the intent or, after a take, at the take. */
+    /**
+     * The generation of the mesh's group at the move's `move-intend` or, once the move is completed, at its
+     * `move-take`.
+     */
     generation: optional(generation),
     named,
     /** A power state that was requested at an earlier home, which the VM has left by move `m`. */

@@ -15,11 +15,14 @@ import { boolean, optional, since } from '../../protocols/shape.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
 
 /**
- * The field of a move's intent or record that says that the source's offers name their generation. A take that names
- * none is then counted in the move's own generation.
+ * The field of a move's intent or record that says that the source's offers name their generation. A take (the entry
+ * that completes the move) that names none is then counted in the move's own generation.
  */
 export const named = since(MOVES_ACROSS_RECOVERIES, optional(boolean))
-/** The field of a take that holds the generation which the source's offer named. */
+/**
+ * The field of a take (the log entry that completes a move) that holds the log's generation which the source's offer
+ * named.
+ */
 export const offered = since(MOVES_ACROSS_RECOVERIES, optional(generation))
 
 type Move = {
@@ -29,8 +32,8 @@ type Move = {
 }
 
 /**
- * Returns why a take is refused. Returns undefined if its offer is valid, or if the source's release is too old to name
- * a generation.
+ * Returns why a take, the log entry that completes a move, is refused. Returns undefined if its offer is valid, or if
+ * the source's release is too old to name a generation.
  */
 export function staleOffer(
   state: Recovering,

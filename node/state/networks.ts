@@ -158,7 +158,7 @@ export function freeAddresses(network: MeshNetwork, { id, issued }: Pool): Issue
 export function release(from: Pool | undefined, held: IssuedAddress): void {
   const own = from?.issued[held.network]?.[held.address]
   if (own?.serial === held.serial) own.holder = ''
-  // If the list of returns is full, the address stays taken.
+  // If the list of addresses to return to other sites is full, the address stays taken.
   else if (own === undefined && from !== undefined && from.returns.length < SITE_VMS_MAX)
     from.returns.push(held)
 }

@@ -8,7 +8,10 @@ import type { Pair } from '../../protocols/pairs.ts'
 import { generationOf, type Recovering } from './recovery.ts'
 import type { SiteVm } from './site.ts'
 
-/** Returns the VM's pair if its present host has set it, under the current epoch. */
+/**
+ * Returns the VM's pair (the record of its standby and synchronous copy) if its present host has set it, under the
+ * current epoch.
+ */
 export const pairOf = ({ epoch, pair }: SiteVm): Pair | undefined =>
   pair !== undefined && compareEpochs(pair.epoch, epoch) === 0 ? pair : undefined
 

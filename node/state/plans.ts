@@ -105,7 +105,10 @@ const draft = {
    * passwords.
    */
   terms: text(PLAN_TERMS_LENGTH_MAX, 0),
-  /** Whether steps start without a forecast. They then start all at once, except in a rebalancing. */
+  /**
+   * Whether the plan's steps start without a forecast of their moves. They then start all at once, except in a
+   * rebalancing.
+   */
   isEager: boolean,
   /** Whether each step depends on all earlier steps. */
   isStrict: boolean,

@@ -38,15 +38,15 @@ const advisedStep = record({
 
 export const advice = record({
   /**
-   * A hash of the problems behind the advice, without their figures. The leader replaces the advice only when this hash
-   * changes.
+   * A hash of the problems behind the leader's rebalancing advice, without their figures. The leader replaces the
+   * advice only when this hash changes.
    */
   causes: text(64),
   atMs: wallMs,
   steps: list(advisedStep, REBALANCE_STEPS_MAX),
-  /** The reason why mode `auto` does not start the steps, or an empty string. */
+  /** The reason why a policy in mode `auto` does not start the advised steps, or an empty string. */
   held: reason,
-  /** The problems that the steps do not fix. */
+  /** The problems that the advised steps do not fix. */
   notices: list(reason, ADVICE_NOTICES_MAX),
   /** The failure of the administrator's placement program, or an empty string. */
   fault: reason,

@@ -34,7 +34,7 @@ export const queuedFields = {
 export const endFields = { atMs: wallMs, fault: optional(fault) }
 const queued = record({ ...queuedFields, isTaken: boolean, end: optional(record(endFields)) })
 export type Queued = Of<typeof queued>
-/** The mesh's queued commands. The open commands are in the order in which they are carried out. */
+/** The mesh's queued commands. The commands that have not ended are in the order in which they are carried out. */
 export const queue = list(queued, QUEUED_MAX + QUEUED_KEPT)
 
 export const openIn = (mesh: { readonly queue?: readonly Queued[] | undefined }): Queued[] =>

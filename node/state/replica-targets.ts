@@ -78,12 +78,14 @@ export function pointRuleOf(
   }
   const remote = replicas.filter((target) => !isNear(target))
   if (rest.every === undefined) return { ...rest, replicas: remote, rpo: remoteRpo }
-  // After a failover the rule names the VM's own host, so the present standby gets the replica instead.
+  // After a failover the protection rule names the VM's own host for the replica, so the present standby gets the
+  // replica instead.
   const instead = standby === undefined ? [] : [`${mesh.sites[site]?.name}/${mesh.peers[standby]?.name}`]
   const near = replicas
     .filter(isNear)
     .flatMap((target) => (holdersFor(mesh, target, { site, host }).ok ? [target] : instead))
-  // Three times `every` is the shortest rpo that asks for no point in between.
+  // Three times the protection rule's interval `every` is the shortest rpo that causes no recovery points besides the
+  // scheduled points.
   const rpo = remote.length > 0 ? remoteRpo : rest.every.replace(/\d+/, (count) => String(3 * Number(count)))
   return { ...rest, replicas: [...near, ...remote], rpo }
 }

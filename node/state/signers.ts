@@ -1,6 +1,6 @@
 /**
- * The records for sites that name signers. The mesh's log has the signers' keys, and a site's log has the hosts and VMs
- * that the site lets in.
+ * The records for sites that name signers, whose signatures they demand on requests. The mesh's log has the signers'
+ * keys, and a site's log has the hosts and VMs that the site lets in.
  */
 import { FLEETS, SITE_RIGHTS } from '../../protocols/features.ts'
 import { siteId } from '../../protocols/ids.ts'
@@ -14,7 +14,10 @@ export const signers = since(FLEETS, optional(list(signerKey, SIGNERS_MAX)))
 
 const wallMs = integer(0, 2 ** 48)
 
-/** The keys that a peer has named earlier, the oldest first. Until `untilMs`, they can still sign the peer's removal. */
+/**
+ * The signers' keys that a peer has named earlier, the oldest first. Until `untilMs`, they can still sign the peer's
+ * removal.
+ */
 export const formerSigners = since(
   SITE_RIGHTS,
   optional(record({ keys: list(signerKey, SIGNERS_MAX), untilMs: wallMs })),

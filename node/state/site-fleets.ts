@@ -54,13 +54,17 @@ export const member = record({
   phase: oneOf('creating', 'checking', 'baking', 'done', 'returning', 'stuck', 'released'),
   has: edition,
   /**
-   * The rollback target: the last edition that was not in doubt, its last spec, and its disks if they were replaced.
-   * The snapshot that the disk update `renewal` made has a newer state of those disks.
+   * The rollback target: the last edition (the fleet's revision as it applies to this VM) that was not in doubt, its
+   * last spec, and its disks if they were replaced. The snapshot that the disk update `renewal` made has a newer state
+   * of those disks.
    */
   before: optional(record({ had: edition, spec: json, disks: diskState, renewal: text(26, 0) })),
   /** The slots and images of the VM's present and past system disks. A disk from any other image is never replaced. */
   systems: list(text(64, 0), SYSTEM_IMAGES_KEPT),
-  /** The site's local changes that updates have encountered (node/features/fleets/rules/local-changes.ts). */
+  /**
+   * The site's local changes to the VM's spec that the fleet's updates have encountered
+   * (node/features/fleets/rules/local-changes.ts).
+   */
   noted: json,
   /**
    * Whether the VM was meant to run when the fleet last changed it, and its `askedMs` at that time. A later request of
@@ -70,13 +74,13 @@ export const member = record({
   /** Whether the VM is surplus to the fleet's `count`. */
   isSpare: boolean,
   /**
-   * The total time for which the VM's checks have failed in this phase of this edition. A new leader continues the
-   * count.
+   * The total time for which the VM's checks have failed in the current phase of its update to this revision. A new
+   * leader continues the count.
    */
   failingMs: since(TRANSITIONS, optional(timeMs)),
   /**
-   * Set when the VM has got other disks, which the leader has yet to compare with `has`. `was` is the VM's earlier
-   * spec.
+   * Set when the VM has got other disks, which the leader has yet to compare with the fleet's revision in `has`. `was`
+   * is the VM's earlier spec.
    */
   replaced: since(
     TRANSITIONS,

@@ -118,11 +118,11 @@ const moveShape = record({
   /** This group's generation when the move started. */
   generation: since(MOVES_ACROSS_RECOVERIES, optional(generation)),
   /**
-   * The time at which the move started. If the move is taken, the VM leaves without any power state that was requested
-   * later.
+   * The time at which the move started. If the move is completed, the VM leaves without any power state that was
+   * requested later.
    */
   markedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
-  /** The spec that the VM gets when the move is taken. */
+  /** The spec that the VM gets when its move is completed. */
   spec: since(CHANGED_SPECS, optional(spec)),
 })
 const vmShape = record(
@@ -174,7 +174,7 @@ export const reservationFields = {
 }
 const reservationShape = record({
   ...reservationFields,
-  /** Whether the capacity was freed, so that only the name is still reserved. */
+  /** Whether the reservation's capacity was freed, so that only the arriving VM's name is still reserved. */
   lapsed: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
 })
 const imageShape = record({

@@ -94,7 +94,7 @@ export const sleepStateOf = ({ sleep }: Site, host: PeerId): SleepRecord['state'
 export const isAsleep = (site: Site, host: PeerId): boolean =>
   ['stopping', 'asleep', 'waking'].includes(sleepStateOf(site, host))
 
-/** Whether a host is asleep or going to sleep, and so gets no VM, vote or copy. */
+/** Whether a host is asleep or going to sleep, and so gets no VM, Raft vote or copy of data. */
 export const isResting = (site: Site, host: PeerId): boolean =>
   sleepStateOf(site, host) === 'leaving' || isAsleep(site, host)
 

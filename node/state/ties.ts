@@ -82,7 +82,10 @@ const tiesShape = record({ apart: written, together: written })
 type AgreedTie = NonNullable<MeshState['tied']>[string]['ties'][number]
 const read = new WeakMap<object, readonly AgreedTie[]>()
 
-/** Returns the ties in a VM's spec. Malformed ties count as none, because no log entry may make a state machine throw. */
+/**
+ * Returns the ties (`apart` and `together` rules) in a VM's spec. Malformed ties count as none, because no log entry
+ * may make a state machine throw.
+ */
 export function tiesOf(vm: { readonly spec: string }): readonly AgreedTie[] {
   const spec = agreedSpec(vm)
   if (!('placement' in spec)) return []
@@ -146,7 +149,7 @@ export function groupsOfMesh(state: MeshState): Groups {
 
 type Named = { readonly id: VmId; readonly name: string }
 
-/** Returns a failure if the VM would break a tie on the host. The site's commands call it. */
+/** Returns a failure if the VM would break an `apart` or `together` rule on the host. The site's commands call it. */
 export function brokenAtHost(
   state: SiteState,
   host: PeerId,
@@ -163,7 +166,7 @@ export function brokenAtHost(
   return refusal(vm, state.hosts[host]?.name ?? host, whys)
 }
 
-/** Returns a failure if the VM would break a tie at the site. The mesh's commands call it. */
+/** Returns a failure if the VM would break an `apart` or `together` rule at the site. The mesh's commands call it. */
 export function brokenAtSite(
   state: MeshState,
   site: string,

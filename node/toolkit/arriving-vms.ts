@@ -1,6 +1,7 @@
 /**
- * Keeps VMs that have moved to another site in lists until that site reports them. After the take, the old site's log
- * forgets a VM at once, while the new site's log and digest have it seconds later; the mesh's log has it all the time.
+ * Keeps VMs that have moved to another site in lists until that site reports them. Once the move is committed, the old
+ * site's log forgets a VM at once, while the new site's log and digest have it seconds later; the mesh's log has it all
+ * the time.
  */
 import { isOfHome } from '../../protocols/epoch.ts'
 import { homeOf, type MeshMove, type MeshState, takenEpoch } from '../state/mesh.ts'
@@ -74,8 +75,9 @@ function reportOf(
   }
   const digest = observation.digest(to)?.digest
   if (digest === undefined || digest.vmsTotal > digest.vms.length) return 'incomplete'
-  // The mesh's log forgets the move of a deleted VM a moment after the site does. So a VM that has vanished from the digest was
-  // deleted, unless the digest named it under an older home: then it had moved away, and is now coming back.
+  // The mesh's log forgets the move of a deleted VM a moment after the site does. So a VM that has vanished from the
+  // digest was deleted, unless the digest named it under the epoch of an earlier stay: then it had moved away, and is
+  // now coming back.
   const dropped = observation.earlierEpoch(to, vm)
   return dropped !== undefined && isOfHome(dropped, takenEpoch(move)) ? 'deleted' : 'earlier'
 }

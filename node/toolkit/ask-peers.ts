@@ -1,6 +1,6 @@
 /**
- * Sends the same request to all reachable peers, including this peer. A limited site asks other sites only about its
- * own log.
+ * Sends the same request to all reachable peers, including this peer. A site with limited rights asks other sites only
+ * about its own log.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import { attempt, parallel, type Routine } from '../base/routine.ts'

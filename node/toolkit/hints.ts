@@ -59,7 +59,8 @@ export function withHintSites<T>(context: Context, outcome: Outcome<T>, about?: 
     if (Array.isArray(value)) return value.map((each) => visit(each, outer, isAdvice))
     if (typeof value !== 'object' || value === null) return value
     let view = value as Fields
-    // A failure's own `site` is not taken as the subject, because it may be the destination of a move.
+    // A failure's own `site` is not taken as the site that its advice is about, because it may be the destination of a
+    // move.
     const subject = (outcome.ok ? subjectOf(context, view) : undefined) ?? outer
     for (const key of VISITED) {
       const field = visit(view[key], subject, ADVICE.has(key))

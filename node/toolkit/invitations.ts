@@ -30,7 +30,7 @@ export function* invite(inviter: Inviter, id: string, checks?: Checks): Routine 
   yield* proposeSite(inviter, { kind: 'invite', id, nowMs, ...terms })
 }
 
-/** Returns the VM's unexpired invitation, even if it has been used. */
+/** Returns the VM's unexpired invitation to move to this site, even if it has been used. */
 export function invitationOf({ agreement, ports }: Context, vm: VmId) {
   const found = agreement.site.state.invitations?.[vm]
   return found !== undefined && ports.clock.wallMs() <= found.untilMs ? found : undefined
@@ -68,13 +68,16 @@ export function* inviteOwnMove(context: Context, call: CallOf<'vm.move'>): Routi
 const askPermit = (context: Context, site: string, question: Params<'move.permit'>): Routine<unknown> =>
   askSite(context, findSite(context, site), 'move.permit', question, { timeoutMs: PROPOSE_MS })
 
-/** Whether a VM moves between these two sites only by an invitation. */
+/**
+ * Whether a VM moves between these two sites only by an invitation, which is a permission that the destination records
+ * in advance.
+ */
 export const needsInvitation = ({ agreement: { mesh } }: Context, from: string, to: string): boolean =>
   from !== to && (namesSigners(mesh.state, to) || !hasRole(mesh.state, from, 'operator', to))
 
 /**
- * Gets the invitations for a move and for its possible return. It runs at the source while the operator's command is
- * still waiting, and so can sign.
+ * Gets the invitations (the receiving site's advance permissions) for a move and for its possible return. It runs at
+ * the source while the operator's command is still waiting, and so can sign.
  */
 export function* permitMove(
   context: Context,
@@ -92,8 +95,8 @@ export function* permitMove(
 }
 
 /**
- * Records in the mesh's log, for `site recover`, that the VMs of a lost site with signers may leave it. This is the
- * reverse of an invitation.
+ * Records in the mesh's log, for `site recover`, that the VMs of a lost site that demands signed requests may leave it.
+ * This is the reverse of an invitation, which lets a VM arrive.
  */
 export function* giveUpSite(context: Context, site: string): Routine {
   const { agreement, config, ports } = context

@@ -10,7 +10,7 @@ import type { MeshState } from '../state/mesh.ts'
 import { fullName, uniqueName } from '../state/peer-names.ts'
 
 const TEXTS = ['why', 'error', 'text', 'cause', 'warning', 'warnings']
-/** The fields that are searched: the texts, and the nested views that contain more texts. */
+/** The fields of an answer that are searched for peer ids: the texts, and the nested views that contain more texts. */
 const VISITED = [
   ...TEXTS,
   'vm',

@@ -25,8 +25,8 @@ export const OFFERING: Readonly<Record<'requests' | 'answers', ReadonlySet<strin
 }
 
 /**
- * The offers that this peer has made. They are kept only in memory: a request is repeated until it has its effect, so a
- * restart loses nothing.
+ * The images and recovery points that this peer has allowed other sites to fetch. They are kept only in memory: a
+ * request is repeated until it has its effect, so a restart loses nothing.
  */
 const offersAt = memory<Set<string>, Context>(() => new Set())
 
@@ -59,7 +59,10 @@ export function offer(context: Context, peer: PeerId, message: unknown): void {
 export const isOffered = (context: Context, peer: PeerId, id: string): boolean =>
   offersAt(context).has(`${siteOf(context, peer)} ${id}`)
 
-/** Whether the VM belongs to the site of `peer`, is moving there, or belongs to a site that was given up to that site. */
+/**
+ * Whether the VM belongs to the site of `peer`, is moving there, or belongs to a lost site whose VMs the site of `peer`
+ * may recover.
+ */
 export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
   const { mesh, site: own } = context.agreement
   const site = siteOf(context, peer)
@@ -74,7 +77,10 @@ export function isRelated(context: Context, peer: PeerId, vm: VmId): boolean {
   )
 }
 
-/** Whether the site of `peer` may read a VM's recovery points, through its role or because it is related to the VM. */
+/**
+ * Whether the site of `peer` may read a VM's recovery points, through its role or because the VM belongs to it, is
+ * moving to it, or may be recovered by it.
+ */
 export function mayReadVm(context: Context, peer: PeerId, vm: VmId): boolean {
   const { state } = context.agreement.mesh
   return (

@@ -36,8 +36,8 @@ export type Resolution =
  */
 export const SEARCH_MS = 2_000
 /**
- * The timeout for asking a site about a VM's twins. A host of the site has often just died, so this leaves time to ask
- * a second peer.
+ * The timeout for asking a site about a VM's twins (its forks and restored backups). A host of the site has often just
+ * died, so this leaves time to ask a second peer.
  */
 const MACHINE_MS = 2 * SEARCH_MS
 /** The timeout for a read from a group's leader. It leaves the answer time to arrive within SEARCH_MS. */
@@ -67,7 +67,7 @@ export function* resolveVm(context: Context, typed: string): Routine<Resolution>
   return decide(context, typed, yield* askSites(context, doubtful, typed, SEARCH_MS), [vm])
 }
 
-/** Asks the sites for a name that this peer's copies lack, regardless of what the sites have reported. */
+/** Asks the sites for a VM's name that this peer's copies of the state lack, regardless of what the sites have reported. */
 export function* searchVm(context: Context, typed: string): Routine<Resolution> {
   const { site } = splitName(typed)
   const meant = sitesWithPeers(context).filter(({ name }) => name === (site ?? name))
@@ -114,10 +114,13 @@ function hintAfterMove(context: Context, typed: string): { check: string } | und
 
 /** A VM with the identity that was searched for. `isActive` means that the VM should run and its host answers. */
 type Twin = FoundVm & { readonly isActive: boolean }
-/** The result of a search for a VM and its twins. The machine is gone only if all lists are empty. */
+/**
+ * The result of a search for a VM and its twins (its forks and restored backups), which count as one machine. The
+ * machine is gone only if all lists are empty.
+ */
 export type Machine = {
   readonly vms: readonly Twin[]
-  /** The names of the sites that gave no conclusive answer and may have another twin. */
+  /** The names of the sites that gave no conclusive answer and may have another VM with the same machine identity. */
   readonly silent: string[]
   /** The hosts, as `site/name`, that may run the machine although their site's recovered log does not say so. */
   readonly unheard: string[]
@@ -153,8 +156,8 @@ export function* resolveMachine(context: Context, vm: VmId, others: readonly VmI
 }
 
 /**
- * Fails while a twin of the VM runs. With `epoch` the VM itself counts too, if it has moved to another site since that
- * epoch.
+ * Fails while a twin of the VM (a VM with the same machine identity) runs. With `epoch` the VM itself counts too, if it
+ * has moved to another site since that epoch.
  */
 export function* checkNoTwinRuns(
   context: Context,
@@ -169,11 +172,11 @@ export function* checkNoTwinRuns(
   if (twin !== undefined) refuse({ code: 'TWIN_RUNS', vm: vm.name, twin: fullNameOf(twin) })
 }
 
-/** The machines that jobs of this peer are bringing back. */
+/** The machine identities of the lost VMs that jobs of this peer are bringing back. */
 const claimedAt = memory(() => new Set<string>())
 /**
- * The longest wait for another job's claim on a machine. By then that job has recorded its VM, and only waits for the
- * VM to start.
+ * The longest wait for another job that is bringing back a VM with the same machine identity. By then that job has
+ * recorded its VM, and only waits for the VM to start.
  */
 const CLAIM_MS = 30_000
 

@@ -61,7 +61,7 @@ export function compareSpecs(
   site: string | undefined,
   overwrites: boolean,
 ): { keys: Differing[]; applied: Applied } {
-  // The site takes `system` from the image, so the key is compared only if the file sets it.
+  // The site takes `container.system` from the image, so the key is compared only if the file sets it.
   const { system: _system, ...others } = shown.container ?? {}
   const container = shown.container && file.container?.system === undefined ? others : shown.container
   const nics = shown.nics.map((nic, at) => {
@@ -76,7 +76,8 @@ export function compareSpecs(
     const wanted = short(file[key])
     if (key === 'disks' ? hasDisks(live, keepingKernel(live, file)) : present === wanted) return []
     if (CHOSEN.includes(key) && file[key] === undefined) return []
-    // A `barred` that a transfer has set is not drift, because overwriting it would let the VM run twice.
+    // The key `barred`, which keeps a VM off after its transfer to another mesh, does not count as drift from the file,
+    // because overwriting it would let the VM run twice.
     if (key === 'barred' && file.barred === undefined && live.applied?.[key] === undefined) return []
     const before = live.applied?.[key] ?? (CHOSEN.includes(key) ? present : short(DEFAULTS[key]))
     // Disks only grow and are added, so a change undoes nothing, and there is nothing to overwrite.

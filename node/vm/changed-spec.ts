@@ -83,7 +83,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
     const { machine, ...rest } = parsed.value
     const fixed = FIXED.find((key) => !isDeepStrictEqual(rest[key], spec[key]))
     if (fixed !== undefined) return unchangeable(fixed)
-    // `system` came from the image, so a patch that replaces the container's other keys does not remove it.
+    // `container.system` came from the image, so a patch that replaces the container's other keys does not remove it.
     if (spec.container?.system) rest.container = { ...rest.container, system: rest.container?.system ?? true }
     // An empty `placement` is dropped, so that the VM can move to a site of an older version again.
     if (isEmpty(rest.placement)) delete rest.placement

@@ -8,7 +8,8 @@ export function describeCopy({ at, cause, isAutomatic, since, state, why }: Copy
   const on = at === '' ? '' : ` on ${at}`
   if (state === 'armed') return why === '' ? `armed, copy${on}` : `armed: ${why}`
   if (state === 'in-sync') return `not armed, in sync${on}: ${why}`
-  // `disarming` is normal at first: each planned end of a copy passes through this state while the guest runs.
+  // `disarming` is normal at first: each planned end of a synchronous copy passes through this state while the guest
+  // runs.
   if (state === 'disarming') return `${since === undefined ? 'being disarmed' : 'waits'}: ${why}`
   const behind = {
     off: 'no copy in sync',
@@ -21,7 +22,10 @@ export function describeCopy({ at, cause, isAutomatic, since, state, why }: Copy
 export const isInSync = (copy: CopyMark | undefined): boolean =>
   copy?.state === 'in-sync' || copy?.state === 'armed'
 
-/** Returns the state of the copy, if it has been a problem for more than a few seconds and the VM should run. */
+/**
+ * Returns the state of the VM's synchronous copy, if it has been a problem for more than a few seconds and the VM
+ * should run.
+ */
 export const copyFaultOf = (vm: {
   readonly copy?: CopyMark | undefined
   readonly wanted: string

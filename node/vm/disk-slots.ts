@@ -91,7 +91,10 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
   }).flat()
 }
 
-/** Returns the images from which the changes make disks. A blank disk is made from the image of a gap. */
+/**
+ * Returns the images from which the changes make disks. A blank disk is made from the image of a gap, which is one
+ * blank sector.
+ */
 export const imagesFor = (changes: readonly DiskChange[], spec: VmSpec): DiskState =>
   changes.flatMap(({ image, slot }) => (image === undefined ? [] : [diskIn(spec, slot)?.source ?? GAP]))
 

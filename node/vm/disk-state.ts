@@ -48,7 +48,8 @@ export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): Disk
 export const grownTo = (state: DiskState, spec: VmSpec): DiskState =>
   state.map(({ image, bytes }, slot) => {
     const { sizeMiB = 0, source } = diskIn(spec, slot) ?? {}
-    // A gap keeps its size. If it grew, it would be mistaken for the disk that is still to be made from its source.
+    // A gap (the one blank sector that stands in an empty disk slot) keeps its size. If it grew, it would be mistaken
+    // for the disk that is still to be made from its source.
     return {
       image,
       bytes: source !== undefined && isGap({ image, bytes }) ? bytes : Math.max(bytes, sizeMiB * MIB),

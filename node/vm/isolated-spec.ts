@@ -134,7 +134,10 @@ function isolatedMount(mount: Mount): Mount[] {
   return /\.[^/]+$/.test(mount.subpath ?? '') ? [] : [{ path: own.path, tmpfs: true }]
 }
 
-/** Applies a table to an object. A key without a row in the table is left out. */
+/**
+ * Copies an object by a table that says which keys an isolated clone keeps, drops or changes. A key without a row in
+ * the table is left out.
+ */
 function filtered<T extends object>(from: T, table: Table<T>): T {
   const entries = Object.entries(from).flatMap(([key, value]: [string, unknown]) => {
     const row: unknown = table[key as keyof T]

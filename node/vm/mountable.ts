@@ -40,7 +40,7 @@ export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome
   const disks = spec.disks.map(({ mountable: _mark, ...disk }) =>
     sharesKernel(spec) ? { ...disk, mountable: true as const } : disk,
   )
-  // Removed disks lose their marks too, because a restore can attach them again.
+  // Removed disks lose their `mountable` marks too, because a restore can attach them again.
   const removedDisks = sharesKernel(spec)
     ? undefined
     : spec.removedDisks?.map(({ mountable: _mark, ...disk }) => disk)

@@ -25,7 +25,7 @@ export function specChangesFor({ protect: rule = {}, spec }: Shown, change: Rule
   const result: Patch = failover === undefined ? {} : { failover }
   if (Object.keys(patch).length > 0) {
     if (reset !== undefined) refuse({ code: 'USAGE', why: 'reset takes no other change of the rule' })
-    // A VM's first rule starts from that of its site, which it replaces.
+    // A VM's first protection rule starts from that of its site, which it replaces.
     result['protect'] = { ...(spec.protect === undefined && rule), ...patch }
   }
   if (reset === 'default') result['protect'] = null

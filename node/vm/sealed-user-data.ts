@@ -20,15 +20,15 @@ export const replaceSecrets = (text: string, valueOf: (name: string) => string):
   text.replaceAll(REFERENCE, (_, name: string) => (name === '' ? START : valueOf(name)))
 
 /**
- * Returns user data in its stored form, with the envelope appended. Without an envelope no host undoes `escapeSecrets`,
- * so this function does.
+ * Returns user data in its stored form, with the envelope of its encrypted secrets appended. Without an envelope no
+ * host undoes `escapeSecrets`, so this function does.
  */
 export const withSealed = (userData: string, sealed: string | undefined): string =>
   sealed === undefined ? replaceSecrets(userData, (name) => `${START}${name}}`) : userData + MARK + sealed
 
 /**
- * Splits stored user data into the operator's `text` and the envelopes. Compare only `text`, because no two envelopes
- * are the same.
+ * Splits stored user data into the operator's `text` and the envelopes of encrypted secrets. Compare only `text`,
+ * because no two envelopes are the same.
  */
 export function splitSealed(userData: string): { text: string; envelopes: string[] } {
   const parts = userData.split(MARK)

@@ -1,4 +1,7 @@
-/** Marks a VM that was taken over from a lost host. The mark comes from `takeover` in its origin, so a move or a restore removes it. */
+/**
+ * Marks a VM that was taken over from a lost host. The mark comes from `takeover` in the VM's `origin`, the record of
+ * where its disks came from, so a move or a restore removes it.
+ */
 import { TAKEOVER_NOTICE_MS } from '../../protocols/limits.ts'
 import type { Origin } from '../../protocols/points.ts'
 import type { VmMarks } from './vm-marks.ts'

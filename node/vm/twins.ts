@@ -13,7 +13,10 @@ const TIME_START = 9
 const MACHINE_START = 19
 const MACHINE_END = 29
 
-/** Returns the part of a VM's id that the VM shares with its twins, and with no other VM. */
+/**
+ * Returns the part of a VM's id that the VM shares with its twins (its forks and restored backups), and with no other
+ * VM.
+ */
 export const machineOf = (vm: VmId): string => vm.slice(MACHINE_START, MACHINE_END)
 
 export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one) === machineOf(other)
@@ -21,6 +24,6 @@ export const isSameMachine = (one: VmId, other: VmId): boolean => machineOf(one)
 export const isCreatedAfter = (one: VmId, other: VmId): boolean =>
   one.slice(TIME_START, MACHINE_START) > other.slice(TIME_START, MACHINE_START)
 
-/** Turns a new id into that of a twin of `original`. */
+/** Turns a new id into that of a twin of `original`, which is a VM with the same machine identity. */
 export const twinId = (fresh: VmId, original: VmId): VmId =>
   fresh.slice(0, MACHINE_START) + machineOf(original) + fresh.slice(MACHINE_END)

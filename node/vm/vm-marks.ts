@@ -6,7 +6,7 @@ import type { Cause } from '../../protocols/causes.ts'
 
 /**
  * The state of a VM's synchronous copy. `at` is the name of the standby, or empty if there is none. `why` says why the
- * VM is not armed.
+ * VM is not armed for automatic failover.
  */
 export type CopyMark = {
   readonly state: (typeof COPY_STATES)[number]
@@ -15,8 +15,8 @@ export type CopyMark = {
   readonly cause?: Cause | undefined
   readonly isAutomatic?: boolean | undefined
   /**
-   * The time since which the copy has not met the VM's spec. It is absent for the first few seconds, which are not a
-   * problem.
+   * The time since which the VM's synchronous copy has not met the VM's spec. It is absent for the first few seconds,
+   * which are not a problem.
    */
   readonly since?: string | undefined
 }
@@ -54,7 +54,7 @@ export type VmMarks = {
     | undefined
 }
 
-/** Returns the marks that are set, without the other fields of `vm`. */
+/** Returns the marks (the fields for a VM's unusual conditions) that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
   const { asRoot, backupFault, copy, deviceFault, health, runsWith, safeAt, slow, takeover, unprotected } =
     vm ?? {}

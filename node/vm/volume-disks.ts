@@ -40,7 +40,7 @@ export function attached<D extends SpecDisk>(disk: D, facts: VolumeFacts): D {
   return { ...rest, sizeMiB, ...(free.content && { source: free.content }) } as D
 }
 
-/** Finds the disk of a volume in a spec, including a volume that is detached but not yet stored. */
+/** Finds the disk of a volume in a spec, including a volume that is detached but not yet stored as an image. */
 export const volumeDisk = ({ disks, removedDisks = [] }: VmSpec, name: string): SlottedDisk | undefined =>
   [...slotted({ disks }), ...slotted({ disks: removedDisks })].find(({ volume }) => volume === name)
 

@@ -9,7 +9,7 @@
  */
 import { BULK_LANES_MAX } from '../limits.ts'
 
-/** A lane that gets faster by this factor between measurements has not reached its limit. */
+/** A lane (one socket of a bulk channel) that gets faster by this factor between measurements has not reached its limit. */
 const RISING = 1.25
 /**
  * A lane that carries this many bytes in a round trip has no relevant loss, because TCP sends that much only if less
@@ -65,7 +65,7 @@ export type LaneCount = {
   doubts: number
   /** The number of consecutive measurements at which one lane seemed to have reached its limit. */
   limited: number
-  /** For how long the channel has been as slow as with packet loss. */
+  /** The time for which the channel has been slow enough to suggest packet loss. */
   slowMs: number
   /** The number of measurements until several lanes are tried again. `pause` is the length of the next such wait. */
   pauseLeft: number

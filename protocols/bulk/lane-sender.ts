@@ -1,5 +1,6 @@
 /**
- * The sending half of a channel with lanes: which piece (pieces.ts) is sent over which lane, and when.
+ * The sending half of a channel with lanes (parallel sockets): which piece (pieces.ts) is sent over which lane, and
+ * when.
  *
  *   frame ──split──▶ in flight on a lane ──ack──▶ done
  *                        └── overtaken, or the lane closed ──▶ sent again over another lane

@@ -35,7 +35,7 @@ const answer = record({
   /** Whether the channel may get further sockets. It is set only for a requester that supports them. */
   lanes: optional(boolean),
 })
-/** Asks the peer that opened a channel with lanes to open one more lane. */
+/** Asks the peer that opened a channel over several sockets to open one more socket. */
 const invitation = record({
   /** The `identity` of the channel's first socket. */
   channel: matching(IDENTITY, '32 hex digits'),

@@ -13,9 +13,9 @@ import { boolean, bytes, integer, list, matching, number, type Of, optional, rec
 export const PROTOCOL = '/godwit/cards/1'
 export const cardsTopic = (mesh: string): string => `/godwit/${mesh}/cards/1`
 
-/** The most buckets in one request, which makes 1.3 kB of checksums. */
+/** The most hash buckets in one request that compares NIC announcements, which makes 1.3 kB of checksums. */
 export const BUCKETS_MAX = 256
-/** An answer ends with the page that brings it to this size, which takes two seconds at 0.5 Mbit/s. */
+/** An answer ends with the page of NIC announcements that brings it to this size, which takes two seconds at 0.5 Mbit/s. */
 export const ANSWER_BYTES = 128 * 1024
 export const VERSION_MAX = 2 ** 52
 
@@ -58,8 +58,8 @@ export const cardsPage = codec('cards page', pageShape)
 const pageKey = text(80, 0)
 
 /**
- * Asks for the pages that differ. `checksums` covers the requester's page versions, in as many buckets as the requester
- * chooses. With `isReturn` the receiver does not ask back.
+ * Asks for the pages of NIC announcements in which the two peers differ. `checksums` covers the requester's page
+ * versions, in as many buckets as the requester chooses. With `isReturn` the receiver does not ask back.
  */
 export const cardsAsk = codec(
   'cards ask',
@@ -67,7 +67,10 @@ export const cardsAsk = codec(
   2_048,
 )
 
-/** The pages in the buckets that differ. If there are more pages, `next` is the value of `after` that requests them. */
+/**
+ * The pages of NIC announcements in the buckets whose checksums differ. If there are more pages, `next` is the value of
+ * `after` that requests them.
+ */
 export const cardsAnswer = codec(
   'cards answer',
   record({ pages: list(bytes(MESSAGE_BYTES_MAX), ANSWER_BYTES), next: optional(pageKey) }),

@@ -52,7 +52,7 @@ export type Follower = {
   /** The position at the end of a delivery that the host has not confirmed yet. */
   delivering: Position | undefined
   incoming: Incoming | undefined
-  /** The source's last report, and when it came. */
+  /** The source's last report of how current its own log is, and when it came. */
   news: { readonly standing: Standing; readonly atMs: number } | undefined
   /** When the host's state was last known to be current. */
   freshMs: number
@@ -72,12 +72,12 @@ export type Event =
   | { readonly kind: 'position'; readonly position: Position }
   /** The delivered data cannot be read, which is the source's fault. */
   | { readonly kind: 'refused'; readonly why: string }
-  /** The delivered data is of a generation that must not replace the host's; nobody is at fault. */
+  /** The delivered data is from a generation of the log that must not replace this peer's log; nobody is at fault. */
   | { readonly kind: 'declined' }
   | { readonly kind: 'answer'; readonly serial: number; readonly answer: Answer }
   /** There was no answer, or it could not be read. */
   | { readonly kind: 'failed'; readonly serial: number }
-  /** Another peer reported its position, for example when it asked this one. */
+  /** Another peer reported its log position, for example in a request to this peer. */
   | { readonly kind: 'heard'; readonly position: Position }
   | { readonly kind: 'tick' }
 
@@ -178,8 +178,8 @@ function handle(f: Follower, event: Event, nowMs: number, out: Effect[]): void {
 type Asked = NonNullable<Follower['asked']>
 
 /**
- * Counts a pending quiet long poll as proof that the host is current. Abandons the request if its source is not alive
- * or a better source exists.
+ * Counts a pending long poll, which the source holds only while it has nothing newer, as proof that this peer's log is
+ * current. Abandons the request if its source is not alive or a better source exists.
  */
 function checkHeld(f: Follower, { to }: Asked, nowMs: number): void {
   if (!f.wanted || !isQuiet(f, to)) f.asked = undefined
@@ -223,7 +223,8 @@ function handleAnswer(f: Follower, asked: Asked, answer: Answer, nowMs: number, 
   if (!f.wanted || compare(ask, f.position) !== 0) return
   const wrong = answer.kind === 'entries' ? wrongEntries(ask, answer) : takePart(f, answer)
   if (wrong !== undefined) return blame(f, to, wrong, nowMs, out)
-  // A source that does not hold requests gets a backoff, or it would be polled at the speed of the network.
+  // A source that answers long polls at once, without entries, gets a backoff, or it would be polled at the speed of
+  // the network.
   const empty = answer.kind === 'entries' && answer.entries.length === 0
   if (empty && nowMs - atMs < ask.waitMs / 2) return giveUp(f, to, nowMs)
 

@@ -15,8 +15,8 @@ export type Candidate = {
   readonly member: boolean
   readonly connected: boolean
   /**
-   * Whether the peer may hold a request for a long time: it is at another site of a quiet mesh, and SWIM considers it
-   * alive.
+   * Whether the peer may hold a long poll for a long time: it is at another site, the mesh is in quiet mode (which
+   * saves idle traffic), and SWIM considers it alive.
    */
   readonly quiet?: boolean
   /** The round-trip time to the peer, or undefined until it is measured. */

@@ -49,7 +49,7 @@ export type Source = {
   readonly cluster: string
   readonly group: string
   readonly partBytes: number
-  /** The held requests by token, the longest waiting first. */
+  /** The followers' pending long polls by token, the longest waiting first. */
   readonly waiting: Map<number, Waiting>
   /** The answer in flight to each follower. It counts as in flight until that follower asks again, or `untilMs` passes. */
   readonly flight: Map<PeerId, { readonly bytes: number; readonly untilMs: number }>
@@ -60,7 +60,7 @@ export type Source = {
 export type Event =
   /** A follower's request has arrived. Its answer carries the same `token`. */
   | { readonly kind: 'ask'; readonly token: number; readonly from: PeerId; readonly ask: Ask }
-  /** Entries were applied, this peer's own standing has changed, or time has passed. */
+  /** Entries were applied, the age or the origin of this peer's own log has changed, or time has passed. */
   | { readonly kind: 'look' }
 
 export type Effect = { readonly kind: 'answer'; readonly token: number; readonly answer: Answer }
@@ -81,7 +81,8 @@ export function step(source: Source, event: Event, view: View, nowMs: number): E
   // The longest waiting request is answered first. When the limit of bytes in flight is reached, only answers without
   // data are sent.
   for (const [token, waiting] of source.waiting) {
-    // A quiet follower takes silence to mean that it is current. If it may not be, its request gets the normal timeout.
+    // A follower whose request has `quiet` takes silence to mean that it is current. If it may not be, its request gets
+    // the normal timeout.
     if (waiting.ask.quiet === true && !isCurrent(waiting.ask, view))
       waiting.untilMs = waiting.atMs + waiting.ask.waitMs
     const answer = answerTo(source, waiting, view, nowMs)
@@ -216,7 +217,8 @@ const ownStanding = ({ generation, log, standing }: View): Standing => ({
   generation,
   index: log.applied,
   ...standing,
-  // The path can be truncated, because a peer with so long a path sends its followers elsewhere (`isAdrift`).
+  // The path (the peers through which the log came) can be truncated, because a peer with so long a path sends its
+  // followers elsewhere (`isAdrift`).
   path: standing.path.slice(0, FOLLOW_HOPS_MAX),
 })
 

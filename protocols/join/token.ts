@@ -11,7 +11,7 @@ import { address, ADDRESSES_MAX, SECRET_BYTES } from './messages.ts'
 import { DEPUTIES_MAX } from '../limits.ts'
 
 export const PREFIX = 'gw1.'
-/** The checksum distinguishes a token that was damaged in a mail from a token that was never issued. */
+/** The checksum distinguishes a join token that was damaged in a mail from a token that was never issued. */
 const CHECKSUM_BYTES = 4
 const RECORD_BYTES_MAX = 8 * 1024
 /** The longest token as text. Base64 takes four characters for three bytes. */

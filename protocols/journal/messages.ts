@@ -22,15 +22,15 @@ const ask = record({
   page: optional(bytes(JOURNAL_PAGE_BYTES_MAX)),
 })
 const position = record({
-  /** The number of the sender's newest boot from which the copy has entries. */
+  /** The number of the sender's newest boot from which the receiver's copy of the journal has entries. */
   boot: integer(0, COUNT_MAX),
-  /** The number of entries of that boot that the sender has confirmed. */
+  /** The number of journal entries of the boot in `boot` that the sender has confirmed. */
   length: integer(0, COUNT_MAX),
-  /** The index of the first entry of that boot that the copy lacks. */
+  /** The index of the first journal entry of the boot in `boot` that the copy lacks. */
   next: integer(0, COUNT_MAX),
 })
 const answer = record({
-  /** How far the copy goes. It is absent if there is no copy yet. */
+  /** How far the receiver's copy of the journal goes. It is absent if there is no copy yet. */
   position: optional(position),
 })
 

@@ -21,7 +21,10 @@ import type { Channel, Transport } from '../transport.ts'
 import { Pulses } from './pulses.ts'
 import { FLOW_PAUSE_MS, type Shaper } from './shaper.ts'
 
-/** The most pulses that one update sends, whatever the number of peers, because each pulse wakes both ends. */
+/**
+ * The most pulses (reports for rate control) that one update sends, whatever the number of peers, because each pulse
+ * wakes both ends.
+ */
 const PULSES_PER_UPDATE = 2
 /**
  * For this long after a flow begins, the round trip is measured at each update. A peer on the LAN that has just started

@@ -55,7 +55,10 @@ const KEEP_ALIVE_MS = 10_000
 const RETRY_MS_MIN = 10_000
 const RETRY_MS_MAX = 5 * 60_000
 
-/** What a socket carries: a channel, a channel that may get more lanes, or pulses. */
+/**
+ * What a socket carries: a channel, a channel that may get more lanes (parallel sockets), or pulses (reports for rate
+ * control).
+ */
 export type Load = 'bulk' | 'lanes' | 'pulses'
 
 type Dialled = { readonly socket: TLSSocket; readonly inlet: Inlet }
@@ -70,7 +73,7 @@ type Options = {
    * limit.
    */
   link(peer: PeerId): Link | undefined
-  /** Asks the peer to open one more lane. */
+  /** Asks the peer to open one more lane, which is a further socket of a channel. */
   invite(peer: PeerId, invitation: BulkInvitation): void
   /** Called with each channel that another peer opens. */
   opened(peer: PeerId, protocol: string, channel: Channel): void
@@ -82,7 +85,7 @@ export class BulkSockets {
   readonly #log: (line: string) => void
   readonly #servers: Server[] = []
   readonly #tickets = new Tickets()
-  /** The ticket of each handshake. */
+  /** The ticket whose pre-shared key each TLS handshake has used. */
   readonly #ticketOf = new WeakMap<TLSSocket, Ticket>()
   /** Handshakes in progress: the TCP socket of each, by remote address and port. */
   readonly #handshakes = new Map<string, Socket>()
@@ -356,7 +359,10 @@ export class BulkSockets {
     return this.#channel(peer, socket, inlet, 1)
   }
 
-  /** Wraps a socket as a channel for pulses, which buffers one frame at a time and ignores bandwidth caps. */
+  /**
+   * Wraps a socket as a channel for pulses (reports for rate control), which buffers one frame at a time and ignores
+   * bandwidth caps.
+   */
   #unpaced(peer: PeerId, socket: TLSSocket, inlet?: Inlet): Channel {
     return this.#channel(peer, socket, inlet, 1, NO_PACE)
   }

@@ -294,7 +294,8 @@ export class Connections {
   }
 
   async #dialEither(peer: PeerId, dial: Dial, startedMs: number, urgent: boolean): Promise<Connection> {
-    // In a quiet mesh a DHT lookup dials twenty peers, which is worthwhile only for an urgent request.
+    // In a quiet mesh, which keeps few connections open, a DHT lookup dials twenty peers, which is worthwhile only for
+    // an urgent request.
     const isWorthLookup = urgent || this.#gate.neighbours.standing === undefined
     const mayHaveMoved =
       isWorthLookup && dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)

@@ -13,8 +13,8 @@ import { override } from './overrides.ts'
 /** How often keys are provided again: peers keep the records in memory, and lose them when they restart. */
 const REPROVIDE_MS = 10 * 60_000
 /**
- * How often keys are provided again in a quiet mesh, where that dials twenty peers for each key. Any one of those
- * peers, or the provider itself, is enough to find the key.
+ * How often keys are provided again in a quiet mesh, which keeps few connections open, so that providing dials twenty
+ * peers for each key. Any one of those peers, or the provider itself, is enough to find the key.
  */
 const REPROVIDE_QUIET_MS = 7 * 86_400_000
 /** A provider record is dropped when it was not renewed three times in a row. */

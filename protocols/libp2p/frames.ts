@@ -1,6 +1,6 @@
 /**
  * Frames on a stream: four bytes of length, big-endian, then the frame. The reader copies each byte once, into a buffer
- * that belongs to the receiver, which may give it back (buffers.ts).
+ * that belongs to the receiver, which may return it to the buffer pool (buffers.ts).
  */
 import { lend } from '../buffers.ts'
 import { FRAME_BYTES_MAX } from '../limits.ts'

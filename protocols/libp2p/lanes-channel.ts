@@ -27,7 +27,10 @@ const WHOLE_MS = 100
  * the link.
  */
 const CAPPED_PART = 0.8
-/** The length of a measurement in round trips. OPEN_TRIPS_MAX is the longest wait for new lanes to open. */
+/**
+ * The length of a measurement of the channel's speed, in round trips. OPEN_TRIPS_MAX is the longest wait for new lanes
+ * to open.
+ */
 const MEASURE_TRIPS = 3
 const OPEN_TRIPS_MAX = 10
 

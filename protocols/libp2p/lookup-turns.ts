@@ -5,11 +5,14 @@
  */
 import { backoff, type Backoff } from '../tasks.ts'
 
-/** The least delay before the first lookup. An earlier lookup would delay the election that follows when a leader dies. */
+/**
+ * The least delay before the first DHT lookup of an unreachable peer. An earlier lookup would delay the election that
+ * follows when a leader dies.
+ */
 const FIRST_MS = 5_000
 /**
  * Spreads out the lookups, because all peers lose a failed peer at the same time. Each waits a random time of up to
- * TURN_MS times its number of kept peers.
+ * TURN_MS times the number of peers that it stays connected with.
  */
 const TURN_MS = 2_000
 /** The time to the next lookup of the same peer doubles. */

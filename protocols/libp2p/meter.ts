@@ -39,13 +39,13 @@ const FRAME_BYTES = 110
 /** The size of a SYN, or of the answer that refuses it. Linux repeats a SYN about once a second. */
 const SYN_BYTES = 60
 /**
- * The interval between corrections from Linux's counts. It is just under a minute, so that each minute of the traffic
- * forecast has one.
+ * The interval between corrections of the traffic estimates from Linux's counts. It is just under a minute, so that
+ * each minute of the traffic forecast has one.
  */
 const LOOK_MS = 55_000
 /**
- * The most streams that wait for their share of a socket's bytes. A limit is needed because waiting keeps closed
- * streams in memory.
+ * The most streams that wait to have their share of a socket's traffic attributed to them. A limit is needed because
+ * waiting keeps closed streams in memory.
  */
 const WAITING_MAX = 256
 

@@ -1,7 +1,7 @@
 /**
- * Sends pulses (rate/messages.ts) to peers with which bulk is exchanged, over a socket of their own: a message on a
- * libp2p stream costs both ends three times the CPU. The peer with the lower id opens the socket. Until it is open, and
- * where it cannot be opened, pulses go over a stream.
+ * Sends pulses, the reports for rate control (rate/messages.ts), to peers with which bulk data is exchanged, over a
+ * socket of their own: a message on a libp2p stream costs both ends three times the CPU. The peer with the lower id
+ * opens the socket. Until it is open, and where it cannot be opened, pulses go over a stream.
  */
 import type { PeerId } from '../ids.ts'
 import { PULSE } from '../rate/messages.ts'

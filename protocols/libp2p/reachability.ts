@@ -22,11 +22,14 @@ import type { Gate } from './gate.ts'
 const UPDATE_MS = 500
 /** How often this peer looks whether its own addresses have changed. libp2p lists the network devices for that, which is slow. */
 const ADDRESSES_MS = 5_000
-/** The delay before a newly connected peer is asked, because peers first exchange their addresses. */
+/**
+ * The delay before a newly connected peer is asked to dial this peer back, because peers first exchange their
+ * addresses.
+ */
 const FIRST_ASK_MS = 300
 /**
- * The interval at which a peer is asked again. NATs and firewalls rarely change without ending the connection, and an
- * answer may take a handshake.
+ * The interval at which a peer is asked again whether it can dial this peer. NATs and firewalls rarely change without
+ * ending the connection, and an answer may take a handshake.
  */
 const ASK_AGAIN_MS = 12 * 3_600_000
 /** The first delay before a peer that gave no useful answer is asked again. The delay doubles each time. */

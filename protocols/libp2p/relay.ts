@@ -18,14 +18,15 @@ import { override } from './overrides.ts'
 /** How long a relay keeps a slot that is not renewed. */
 const SLOT_MS = 3_600_000
 /**
- * A slot is renewed after this long, by this peer's clock. libp2p goes by the expiry that the relay reports, and renews
- * too late when the relay's clock is ahead. It is well before SLOT_MS, so that a renewal may fail.
+ * This peer's reservation at a relay is renewed after this long, by this peer's clock. libp2p goes by the expiry that
+ * the relay reports, and renews too late when the relay's clock is ahead. It is well before SLOT_MS, so that a renewal
+ * may fail.
  */
 const RENEW_MS = 25 * 60_000
 assert(RENEW_MS < SLOT_MS / 2)
-/** An expiry in the far future, in seconds since 1970, so that libp2p does not renew the slot by itself. */
+/** An expiry in the far future, in seconds since 1970, so that libp2p does not renew the relay reservation by itself. */
 const NEVER = BigInt(Number.MAX_SAFE_INTEGER)
-/** A slot that was refused or lost is requested again after this delay. */
+/** A reservation at a relay that was refused or lost is requested again after this delay. */
 const RETRY_MS = 5_000
 
 export const relayServer = circuitRelayServer({

@@ -32,7 +32,7 @@ export class RemovalNotices {
     this.#gate.part(frames.keys())
   }
 
-  /** Sends the notice if a new connection is from a removed peer. Call it with each new connection. */
+  /** Sends the notice of removal if a new connection is from a removed peer. Call it with each new connection. */
   greet(connection: Connection): void {
     const peer = connection.remotePeer.toString()
     const frame = this.#frames.get(peer)

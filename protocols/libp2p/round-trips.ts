@@ -136,7 +136,8 @@ export class RoundTrips {
   #look(peer: PeerId, measured: Measured): void {
     const due = measured.isDoubted ? 'ping' : dueOf(measured, this.#keeping.needOf(peer), performance.now())
     if (due === undefined) return
-    // A ping is a request, and on an expiring connection it would dial a peer that nothing needs.
+    // A ping is a request, and on an idle connection that is about to be closed it would dial a peer that nothing
+    // needs.
     if (due === 'close' || this.isExpiring(peer)) this.#keeping.closeUnused(peer)
     else void this.#ping(peer, measured)
   }

@@ -16,8 +16,8 @@ export type Flow = {
   pacing: readonly Bucket[]
   openChannels: number
   /**
-   * The number of open channels that have several lanes or test the link's speed. Such channels limit their queue
-   * themselves.
+   * The number of open channels that have several lanes (parallel sockets) or test the link's speed. Such channels
+   * limit their queue themselves.
    */
   unpacedChannels: number
   sentMs: number
@@ -26,7 +26,7 @@ export type Flow = {
   readBytes: number
 }
 
-/** A flow counts as ended after being idle for this long. */
+/** A flow of bulk data with a peer counts as ended after being idle for this long. */
 export const FLOW_PAUSE_MS = 1_000
 /**
  * The most timer delay that a waiting channel may make up for, since timers are late on busy hosts. A larger burst
@@ -158,7 +158,7 @@ export class Shaper {
 /** The methods of `Pace` that a channel on a socket needs. */
 export type SocketPace = Pick<Pace, 'take' | 'whenWritable' | 'read' | 'limitReading' | 'close'>
 
-/** A pace without limits, for channels that do not carry bulk data. */
+/** A rate limiter without limits, for channels that do not carry bulk data. */
 export const NO_PACE: SocketPace = {
   take: (bytes) => bytes,
   whenWritable: (run) => run(),

@@ -93,8 +93,8 @@ export function choose(
   const few = (peers: readonly PeerId[]): PeerId[] => peers.slice(0, STANDING_PEERS)
   const far = [...connected].filter((peer) => !near.has(peer))
   if (far.length === 0) {
-    // The fault is likely at this end, so only a few peers are probed and can become suspects. All are dialled, because
-    // any of them may reconnect this peer to the mesh.
+    // When no other site answers, the fault is likely at this end, so only a few peers are probed and can become
+    // suspects. All are dialled, because any of them may reconnect this peer to the mesh.
     const firsts = few(order.far.filter((peer) => rankOf(peer) !== RANK.unknown))
     return {
       probed: new Map(firsts.map((peer) => [peer, WATCH_MS])),

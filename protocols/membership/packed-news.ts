@@ -13,7 +13,10 @@ export const PACKED_BYTES = 15
 /** States have the codes 0 to 3, in the order of their ranks. */
 const FIRST_RANK = RANK.alive
 
-/** Packs claims. `others` returns the claims that cannot be packed, because their member's hash is not unique. */
+/**
+ * Packs claims about the states of members into their compact form. `others` returns the claims that cannot be packed,
+ * because their member's hash is not unique.
+ */
 export function pack(
   claims: readonly Claim[],
   { byHash, hashes, peers }: Roster,

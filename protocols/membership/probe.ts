@@ -52,20 +52,21 @@ export function handleNack(probe: Probe, from: PeerId, tried: boolean): void {
   if (probe.relays.get(from) === 'asked') probe.relays.set(from, tried ? 'tried' : 'no way')
 }
 
-/** Whether all relays have answered with a nack, so that waiting is useless. */
+/** Whether all peers that were asked for an indirect ping have answered with a nack, so that waiting is useless. */
 export function settled({ phase, relays }: Probe): boolean {
   if (phase === 'direct' || relays.size === 0) return false
   for (const answer of relays.values()) if (answer === 'asked') return false
   return true
 }
 
-/** Whether `from` may answer this probe: the target, or a relay. */
+/** Whether `from` may answer this probe: the target, or a peer that was asked for an indirect ping. */
 export const mayAnswer = (probe: Probe, from: PeerId): boolean =>
   from === probe.target || probe.relays.has(from)
 
 /**
- * Judges a probe at its timeout. A healthy relay sends a nack before that; a missing one means that this peer's own
- * network or process is at fault. Without relays the failure counts against this peer as well.
+ * Judges a probe at its timeout. A healthy relay (a peer that was asked for an indirect ping) sends a nack before that;
+ * a missing one means that this peer's own network or process is at fault. Without relays the failure counts against
+ * this peer as well.
  */
 export function judge(probe: Probe): Verdict {
   const answers = [...probe.relays.values()]

@@ -37,7 +37,7 @@ export type Membership = {
   readonly errands: Map<number, Errand>
   /** Members to probe out of turn. */
   readonly urgent: Set<PeerId>
-  /** The members that this peer watches; undefined when that must be computed again. */
+  /** The members that this peer probes often; undefined when that must be computed again. */
   watched: PeerId[] | undefined
   /**
    * The members that are still to be probed in the current round of the watched members, and in the round of all
@@ -51,7 +51,7 @@ export type Membership = {
   layout: Layout | undefined
   /** The cached choice of neighbours, or undefined when it must be computed again. */
   chosen: Chosen | undefined
-  /** When each of the chosen peers was last probed. */
+  /** When each of the chosen neighbours at other sites was last probed. */
   readonly probedMs: Map<PeerId, number>
   /** When all connected peers of other sites were last probed. */
   sweptMs: number
@@ -74,7 +74,10 @@ export type Effect =
 
 /** For this long a lost connection counts as a failed path to the peer. */
 const DROPPED_MS = 60_000
-/** The shortest interval between sweeps. All failures that one partition causes come within this time. */
+/**
+ * The shortest interval between sweeps, which probe all connected peers of other sites. All failures that one partition
+ * causes come within this time.
+ */
 const SWEEP_MS = 10_000
 const SEQ_END = 2 ** 32
 

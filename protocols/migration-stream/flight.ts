@@ -29,9 +29,9 @@ export type Flight = {
 /** The acknowledgement time that is assumed until the first acknowledgement arrives. */
 const FIRST_MS = 100
 export const QUEUE_MS = {
-  /** The queue while the pause is far off. In this time a codec processes 20 MiB of memory. */
+  /** The queue in ms while the guest's pause is far off. In this time a codec processes 20 MiB of memory. */
   long: 500,
-  /** The queue when the pause is near. With a shorter queue the link runs empty while a host is busy. */
+  /** The queue in ms when the guest's pause is near. With a shorter queue the link runs empty while a host is busy. */
   short: 20,
 }
 /**

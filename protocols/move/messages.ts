@@ -226,7 +226,8 @@ const shape = tagged({
   /**
    * Destination → source: all images are fetched and verified. `whyCold` says why the destination cannot take the guest
    * live. It is empty if it can, and absent in earlier versions. `wishes` repeats the options of the first `seed`.
-   * `keepsRest` means that the destination understands the field `rest`.
+   * `keepsRest` means that the destination understands the field `rest`, by which a guest stays paused or off on
+   * arrival.
    */
   seeded: record({
     m: ulid,
@@ -254,9 +255,10 @@ const shape = tagged({
     wallMs,
   }),
   /**
-   * Source → destination: the guest is stopped, the source's promise is on disk, and these are the guest's disks. Only
-   * a committed cancellation of the move undoes the offer. Repeated until the outcome is known. `isFinal` means that
-   * the images were captured after the guest stopped, even if a `make-ready` has named the same ones.
+   * Source → destination: the guest is stopped, the source's promise never to run it again is on disk, and these are
+   * the guest's disks. Only a committed cancellation of the move undoes the offer. Repeated until the outcome is known.
+   * `isFinal` means that the images were captured after the guest stopped, even if a `make-ready` has named the same
+   * ones.
    */
   offer: record({ ...terms, isFinal: optional(boolean) }),
   /**

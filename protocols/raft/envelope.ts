@@ -57,7 +57,7 @@ type Session = {
   /** The peer that the session belongs to, once it is known. */
   by?: PeerId
   usedMs: number
-  /** The client has the answers to all lower serials. */
+  /** The client has the answers to all of its commands with a lower serial number. */
   acknowledged: number
   /** The cached answers as JSON, by serial. An answer that was too long to keep is an empty string. */
   readonly answers: Map<number, string>
@@ -172,7 +172,7 @@ export function applyEntry<State, Command>(
 
 function passTime(envelope: Envelope<unknown>, nowMs: number): void {
   const { clockMs, sessions } = envelope
-  // The first entry may set any time, because there is no session yet that would expire.
+  // The first entry may set the replicated clock to any time, because there is no session yet that would expire.
   envelope.clockMs = clockMs === 0 ? nowMs : Math.max(clockMs, Math.min(nowMs, clockMs + CLOCK_STEP_MS_MAX))
   // Sessions are in order of their last use, so the first one that has not expired ends the search.
   for (const session of sessions.values()) {
@@ -225,7 +225,7 @@ function use(
   const { sessions, clockMs } = envelope
   const session = sessions.get(id)
   if (session === undefined) return undefined
-  // A client never has more than SESSION_WINDOW open serials; one that does loses its session.
+  // A client never has more than SESSION_WINDOW unanswered commands; a client that does loses its session.
   if (serial >= Math.max(acknowledged, session.acknowledged) + SESSION_WINDOW) {
     end(envelope, session)
     return undefined

@@ -37,8 +37,8 @@ export const emptyLog = (): Recovered => ({
  */
 const GENERATION_ENTRIES = 2 ** 41
 /**
- * The distance between the first indexes of rival generations. It lasts five hours at a thousand entries a second,
- * longer than a generation runs before it yields to a rival.
+ * The distance between the first indexes of rival generations, which were recovered from the same log. It lasts five
+ * hours at a thousand entries a second, longer than a generation runs before it yields to a rival.
  */
 const RIVAL_ENTRIES = 2 ** 24
 

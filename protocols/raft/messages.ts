@@ -74,9 +74,9 @@ const shape = tagged({
     logTerm: counter,
   }),
   /**
-   * `read` is the newest read position, and `beat` the number of this heartbeat. The answer repeats both. With
-   * `restTicks` an idle leader announces the ticks until its next heartbeat. Heartbeats and their answers mostly travel
-   * in a short form (short-heartbeats.ts).
+   * `read` is the newest read position (the leader's counter for ReadIndex rounds), and `beat` the number of this
+   * heartbeat. The answer repeats both. With `restTicks` an idle leader announces the ticks until its next heartbeat.
+   * Heartbeats and their answers mostly travel in a short form (short-heartbeats.ts).
    */
   MsgHeartbeat: record({
     ...header,

@@ -27,7 +27,7 @@ export type Progress = {
   inSync: boolean
   /** The leader's last index at the last quorum check. */
   lastIndexAtCheck: number
-  /** The newest read position that the member has acknowledged. */
+  /** The newest read position (the leader's counter for ReadIndex rounds) that the member has acknowledged. */
   read: number
   /** The newest feature level that the member has reported to this leader; 0 when it stops answering. */
   level: number

@@ -144,7 +144,8 @@ function handle(raft: Raft, event: RaftEvent): void {
       return campaign(raft)
     case 'halt':
       raft.isHalted = true
-      // A halted leader steps down, so that another member can lead. Its reads would never be ready.
+      // A halted leader, which cannot apply further entries, steps down, so that another member can lead. Its reads
+      // would never be ready.
       becomeFollower(raft, raft.term, raft.role === 'leader' ? '' : raft.leader)
       return failReads(raft)
     case 'rest':

@@ -22,7 +22,7 @@ export function read(raft: Raft, token: number): void {
     return refuse(raft, token, 'busy')
   }
   if (role === 'leader') return take(raft, { kind: 'local', token })
-  // A halted member never applies the index that the leader would answer with.
+  // A member that has halted at an unknown feature level never applies the index that the leader would answer with.
   if (leader === '' || raft.isHalted) return refuse(raft, token, 'not-leader')
   const serial = reading.nextSerial++
   reading.forwarded.set(serial, token)

@@ -26,12 +26,12 @@ type Known = {
   readonly key: Buffer
   readonly isLeader: boolean
   /**
-   * The number of short frames that may still be sent. A leader's credit is renewed by each response. A follower may
-   * send one short response for each short heartbeat.
+   * The number of short frames (heartbeats or responses with a compressed header) that may still be sent. A leader's
+   * credit is renewed by each response. A follower may send one short response for each short heartbeat.
    */
   credit: number
 }
-/** The known headers, keyed by the other peer and then by group. */
+/** The heartbeat headers that both ends know, keyed by the other peer and then by group. */
 export type Headers = Map<PeerId, Map<string, Known>>
 
 const MARK = 0xc1

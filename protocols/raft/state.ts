@@ -82,8 +82,8 @@ export type Raft = {
 /** The state of linearizable reads (read-index.ts). */
 type Reading = {
   /**
-   * The newest read position that the leader has sent in heartbeats. `confirmed` is the newest position that a quorum
-   * has acknowledged.
+   * The newest read position (a counter for ReadIndex rounds) that the leader has sent in heartbeats. `confirmed` is
+   * the newest position that a quorum has acknowledged.
    */
   asked: number
   confirmed: number

@@ -51,9 +51,15 @@ const SAMPLES_MAX = 1_024
  * timing.
  */
 const SAMPLE_MS_MAX = 2_000
-/** The samples that a link needs before the timing may be lowered. Fewer samples do not show the tail latency. */
+/**
+ * The round-trip samples that a link needs before the heartbeat interval and election timeout may be lowered. Fewer
+ * samples do not show the tail latency.
+ */
 const SAMPLES_MIN = 128
-/** The samples that a link needs before the timing may be raised. A few are enough to reveal a slow link. */
+/**
+ * The round-trip samples that a link needs before the heartbeat interval and election timeout may be raised. A few are
+ * enough to reveal a slow link.
+ */
 const SAMPLES_SLOW = 8
 
 /**
@@ -113,7 +119,7 @@ export type Measuring = {
   proposedMs: number
   /** Whether this leader's last proposal raised or lowered the timing. */
   direction: 'up' | 'down' | undefined
-  /** The current backoff between raising the timing and lowering it again. */
+  /** The current backoff between raising the election timeout and lowering it again. */
   restMs: number
 }
 
@@ -122,8 +128,9 @@ export type Least = { readonly electionMs: number; readonly untilMs: number }
 
 /**
  * The growth of the election timeout after an election that replaced a living leader. Two such elections raise the
- * shortest timeout to `pairedMsMax`, within which an armed VM still keeps its lease. A third raises it to `msMax`,
- * which only a group without synchronous copies uses. Measured round trips alone never call for so long a timeout.
+ * shortest timeout to `pairedMsMax`, within which a VM with automatic failover still keeps its lease. A third raises it
+ * to `msMax`, which only a group without synchronous copies uses. Measured round trips alone never call for so long a
+ * timeout.
  */
 const NEEDLESS = { factor: 5, pairedMsMax: 3_000, msMax: 5_000 }
 

@@ -78,7 +78,7 @@ export function trafficOf({ peers }: AccessLink, peer: PeerId): PeerTraffic {
 
 /** A report that two peers send each other many times a second while they exchange bulk (messages.ts). */
 export type Pulse = {
-  /** The time at which the pulse was sent, by its sender's monotonic clock. */
+  /** The time at which the pulse (a report for rate control) was sent, by its sender's monotonic clock. */
   readonly atMs: number
   /** The bytes of bulk data that the pulse's sender has read from the pulse's receiver. */
   readonly readBytes: number

@@ -73,7 +73,10 @@ const HISTORY_MAX = 20
 const MEAN_OF = 5
 /** The time, in addition to a round trip, until a change of the rate shows in the measurements. */
 const REACTION_MS = 100
-/** The settling time, as a multiple of a round trip plus REACTION_MS. With a smaller multiple, the rate would oscillate. */
+/**
+ * The time in which the queue settles at its target, as a multiple of a round trip plus REACTION_MS. With a smaller
+ * multiple, the rate would oscillate.
+ */
 const SETTLING = 2
 /** The initial and largest growth factor of the rate. A larger factor would overshoot and build a long first queue. */
 const GROWTH_MAX = 1.5

@@ -18,14 +18,14 @@ const answer = record({
   /** The time at which the request arrived, in microseconds by the answering peer's monotonic clock. */
   atUs: integer(0, COUNT_MAX),
   /**
-   * The bytes of bulk data read from the asking peer since the two peers connected. Releases without pulses pace bulk
-   * data by this count.
+   * The bytes of bulk data read from the asking peer since the two peers connected. Releases without the `pulse`
+   * message pace bulk data by this count.
    */
   readBytes: integer(0, COUNT_MAX),
 })
 
 const pulseShape = record({
-  /** The time at which the pulse was sent, in microseconds by its sender's monotonic clock. */
+  /** The time at which the pulse (a report for rate control) was sent, in microseconds by its sender's monotonic clock. */
   atUs: integer(0, COUNT_MAX),
   /** The bytes of bulk data that the pulse's sender has read from its receiver since the two peers connected. */
   readBytes: integer(0, COUNT_MAX),

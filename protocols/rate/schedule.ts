@@ -14,7 +14,7 @@ export type WallTime = { readonly day: number; readonly minute: number }
 type Hours = Pick<Rule, 'from' | 'until' | 'days'>
 
 export type Rule = {
-  /** The peers to which the rule applies: `other-sites`, `*` for all peers, a site's name, or `site/peer`. */
+  /** The peers to which the bandwidth rule applies: `other-sites`, `*` for all peers, a site's name, or `site/peer`. */
   readonly to: string
   /** The upload and download limits in bytes per second. Undefined means no limit. */
   readonly up?: number | undefined
@@ -26,7 +26,7 @@ export type Rule = {
   readonly days?: readonly number[] | undefined
 }
 
-/** Whether the rule applies at this time. */
+/** Whether the bandwidth rule applies at this time. */
 export function isActive({ from, until, days }: Hours, { day, minute }: WallTime): boolean {
   const beginsOn = (weekday: number): boolean => days === undefined || days.includes(weekday)
   if (from === undefined || until === undefined || from === until) return beginsOn(day)
@@ -47,7 +47,7 @@ const RATE = /^(\d{1,9}(?:\.\d{1,3})?)\s*([kKMG]?)(bit|B|iB)(?:\/s|ps)?$/
 const TIME = /^([01]?\d|2[0-4]):([0-5]\d)$/
 const FACTOR: Readonly<Record<string, number>> = { '': 1, k: 1e3, K: 1e3, M: 1e6, G: 1e9 }
 const BINARY: Readonly<Record<string, number>> = { '': 1, k: 1024, K: 1024, M: 1024 ** 2, G: 1024 ** 3 }
-/** The lowest rate that a rule may set. At a lower rate, even requests take longer than their timeouts. */
+/** The lowest rate that a bandwidth rule may set. At a lower rate, even requests take longer than their timeouts. */
 export const RATE_BYTES_PER_S_MIN = 8_000
 /** The highest rate that a rule may set, 100 Gbit/s. No peer is faster. */
 export const RATE_BYTES_PER_S_MAX = 12.5e9

@@ -10,7 +10,7 @@ export const PROTOCOL = '/godwit/reach/1'
 
 /**
  * The most addresses in one request, few enough to dial them all within a few seconds. A host with more addresses sends
- * only the first.
+ * only the first ADDRESSES_MAX.
  */
 export const ADDRESSES_MAX = 8
 const ASK_BYTES_MAX = 4 * 1024

@@ -37,7 +37,7 @@ export type Offer = Pick<
 }
 
 export type Look = {
-  /** The peers that keep a copy now, as agreed. */
+  /** The peers that keep a copy of the site's log now, according to that log. */
   readonly current: readonly PeerId[]
   /**
    * One entry for each candidate in another site: the peers of `current` that are still admitted, and some peers that

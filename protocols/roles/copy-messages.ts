@@ -19,7 +19,7 @@ const askShape = tagged({
 export const copyAsk = codec('copies ask', askShape)
 
 const answerShape = record({
-  /** The peer has the copy, or has started to follow the log. */
+  /** The peer has a copy of the site's log, or has started to follow the log. */
   keeps: boolean,
   /** Whether the peer can keep one more log copy. */
   hasRoom: boolean,

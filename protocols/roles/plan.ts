@@ -84,7 +84,7 @@ export type Event =
       /** One entry for each admitted member, reachable or not, and for each other peer that has answered the leader. */
       readonly candidates: readonly Candidate[]
     }
-  /** The change or transfer has succeeded, or was refused. */
+  /** The configuration change or leadership transfer has succeeded, or was refused. */
   | { readonly kind: 'ended' }
 
 export type Look = Extract<Event, { kind: 'look' }>
@@ -155,8 +155,9 @@ function withIdleMetered(
 }
 
 /**
- * Whether peers that have just appeared would be chosen if they stay. A growing group waits for them. Otherwise it
- * would add a second voter in a site, and replace it a minute later. It does not wait for peers that were lost before.
+ * Whether peers that have just appeared would be chosen as voters if they stay. A growing group waits for them.
+ * Otherwise it would add a second voter in a site, and replace it a minute later. It does not wait for peers that were
+ * lost before.
  */
 function isSoonBetter(
   roles: Roles,
@@ -266,8 +267,8 @@ function replaceable(
   const places = (list: readonly string[]): Sided[] => list.flatMap((member) => byMember.get(member) ?? [])
   const wider = out.length > 0 && isWider(places(wanted), places(members.voters), target)
   const less = wanted.length < members.voters.length
-  // The timer of a surplus carries over to whichever voter is unwanted now, because among equal voters a different
-  // voter may score worst in each step.
+  // When the group has too many voters, the timer for removing one carries over to whichever voter is unwanted now,
+  // because among equal voters a different voter may score worst in each step.
   const surplusMs: number[] = []
   for (const [member, { why, sinceMs }] of roles.doubts) {
     if (out.includes(member)) continue

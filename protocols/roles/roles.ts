@@ -22,11 +22,14 @@ import { observe } from './candidate-stability.ts'
 import { excessOf, mostOf } from './spread.ts'
 import type { Sided } from './targets.ts'
 
-/** A learner that has not caught up by then is replaced. The largest snapshot takes as long at 10 Mbit/s. */
+/**
+ * A learner that has not caught up with the log within this time is replaced. The largest snapshot takes as long at 10
+ * Mbit/s.
+ */
 export const CATCH_UP_MS = 120_000
 /** The backoff before a learner that failed to catch up is chosen again. It doubles with each failure. */
 const GIVEN_UP_MS = { min: 60_000, max: 3_600_000 }
-/** After this time a change or transfer counts as ended, even if no result was reported. */
+/** After this time a membership change or leadership transfer counts as ended, even if no result was reported. */
 const IN_FLIGHT_MS = 10_000
 /** The most membership changes in one log entry. The Raft core accepts 14, two for each voter. */
 const CHANGES_MAX = 14

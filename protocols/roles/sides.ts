@@ -25,7 +25,10 @@ const LONG_MS = 30
 /** The factor by which links between sides of the mesh must be longer than all other links of the spanning tree. */
 const LONGER = 2
 const MEASURED_MIN = 8
-/** The most sides into which the mesh is divided. Smaller clusters count as parts of larger sides. */
+/**
+ * The most sides (groups of nearby sites) into which the mesh is divided. Smaller clusters count as parts of larger
+ * sides.
+ */
 const SIDES_MAX = 6
 
 /**
@@ -46,7 +49,10 @@ export const newSidesSeen = (nowMs: number): SidesSeen => ({
   lookedMs: -Infinity,
 })
 
-/** The interval at which the sides are recomputed. Candidates measure their round trips about as often. */
+/**
+ * The interval at which the mesh's sides (groups of nearby sites) are recomputed. Candidates measure their round trips
+ * about as often.
+ */
 const LOOK_MS = 5_000
 /**
  * The time for which a division into sides must be stable before it takes effect. To replace an earlier division, it
@@ -62,8 +68,8 @@ export function lookAtSides(seen: SidesSeen, peers: readonly Measured[], nowMs: 
     seen.latest = sides
     seen.sinceMs = nowMs
   }
-  // If the number of sites has doubled, the old division is obsolete, and the new division takes effect as quickly as a
-  // first one.
+  // If the number of sites has doubled, the old division of the mesh into sides is obsolete, and the new division takes
+  // effect as quickly as a first one.
   const isOutgrown = sitesIn(seen.inForce) * 2 <= sitesIn(sides)
   if (nowMs - seen.sinceMs >= (isOutgrown ? LASTING_MS.first : LASTING_MS.next)) seen.inForce = sides
 }

@@ -55,7 +55,10 @@ export const excessOf = (places: readonly FailureDomains[], caps: Caps): number 
 
 const capOf = ({ sides }: Caps, side: string): number => sides?.get(side) ?? Infinity
 
-/** Returns whether there are no caps. This is a fast path for a site's group, whose leader plans twice a second. */
+/**
+ * Returns whether there is no limit on the voters per side, site or uplink. This is a fast path for a site's group,
+ * whose leader plans twice a second.
+ */
 const isUnlimited = ({ site, sides, uplink }: Caps): boolean =>
   site === Infinity && uplink === Infinity && sides === undefined
 

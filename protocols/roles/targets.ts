@@ -78,7 +78,10 @@ const HEEDED = [
   [false, false],
 ] as const
 
-/** With three sites or uplinks none has a majority; with two sites one of them must have it. */
+/**
+ * Returns the most voters per site and per uplink. With three sites or uplinks none has a majority; with two sites one
+ * of them must have it.
+ */
 function capsOf(kind: Kind, voters: number, sites: number, uplinks: number): Caps {
   const minority = (voters - 1) / 2
   const siteCap = sites >= 3 ? minority : sites === 2 ? minority + 1 : Infinity
@@ -91,7 +94,7 @@ function capsOf(kind: Kind, voters: number, sites: number, uplinks: number): Cap
 /** A candidate together with the side of the mesh that its site is on. */
 export type Sided = Candidate & { readonly side?: string }
 export type Scored = Sided & {
-  /** The score, with the bonus of a present voter. */
+  /** The candidate's score, including a bonus if it is already a voter. */
   readonly points: number
 }
 

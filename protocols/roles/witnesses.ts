@@ -8,7 +8,8 @@ import type { Candidate } from './candidate.ts'
 
 /**
  * The time for which a candidate must be reachable to get a vote in a site that has a witness and fewer than three
- * voters. It is short and ignores earlier outages, because no VM is armed until the site has its voters.
+ * voters. It is short and ignores earlier outages, because no VM can fail over automatically until the site has its
+ * voters.
  */
 export const WITNESS_STABLE_MS = 2_000
 

@@ -7,7 +7,7 @@ export const PROTOCOL = '/godwit/speed/1'
 
 const ASK_BYTES_MAX = 256
 /**
- * The size of each filler frame of the answer, whose content means nothing. A link of 1 Mbit/s carries eight such
+ * The size of each filler frame of a speed test, whose content means nothing. A link of 1 Mbit/s carries eight such
  * frames a second.
  */
 export const FILLER_BYTES = 16_000

@@ -67,7 +67,7 @@ const answer = tagged({
     heldBytes: integer(0, AVAILABILITY_CHUNKS_MAX * CHUNK_BYTES_MAX),
     /** The size of the held chunks as they are stored and sent. */
     frameBytes,
-    /** The map of held chunks, up to the end of the image. */
+    /** The following fields encode which of the requested chunks the peer holds, up to the end of the image. */
     count,
     form,
     data: bits,

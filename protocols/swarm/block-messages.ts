@@ -35,8 +35,8 @@ const DELTA_BYTES_MAX = BATCH_BYTES_MAX + BATCH_BYTES_MAX / 256 + CHUNK_FRAME_SL
 
 export const BLOCK_SHAPES = {
   /**
-   * Source → downloader: the source supports blocks as well. With `heartbeat`, the source repeats this message while it
-   * works on a request.
+   * Source → downloader: the source also supports sending single blocks of a chunk. With `heartbeat`, the source
+   * repeats this message while it works on a request.
    */
   blocks: record({ heartbeat: optional(boolean) }),
   /**
@@ -44,7 +44,10 @@ export const BLOCK_SHAPES = {
    * may take `patienceMs` to make the image's block list first.
    */
   'sketch-of': record({ patienceMs: optional(integer(0, 2 ** 32)) }),
-  /** Source → downloader: the sketch (storage/images/sketch.ts); empty when there is none. */
+  /**
+   * Source → downloader: the image's sketch, by which similar images are found (storage/images/sketch.ts). It is empty
+   * when there is none.
+   */
   sketch: record({ data: bytes(1 + SKETCH_FINGERPRINTS_MAX * 6) }),
   /** Downloader → source: requests the fingerprints of the blocks of these chunks. */
   'prints-of': record({ indexes: list(index, PRINTS_CHUNKS_MAX) }),

@@ -19,7 +19,7 @@ export const set = (bits: Uint8Array, at: number): void => {
   bits[at >> 3] = (bits[at >> 3] as number) | (0x80 >> (at & 7))
 }
 
-/** Returns a section in which no chunk is held. */
+/** Returns the map of a section of an image in which no chunk is held. */
 export const emptySection = (from: number, count: number): Section => ({
   from,
   count,

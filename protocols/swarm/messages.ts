@@ -132,16 +132,22 @@ const shape = tagged({
     parts: list(integer(0, GROUP_PARTS - 1), GROUP_PARTS),
     sums: bytes(GROUP_SLICES * 4),
   }),
-  /** Source → downloader: the slices of the group that differ, ascending, and their hashes. */
+  /**
+   * Source → downloader: the slices of the manifest group that differ from the downloader's, in ascending order, and
+   * their hashes.
+   */
   slices: record({
     group,
     slices: list(integer(0, GROUP_SLICES - 1), MANIFEST_SLICES_MAX),
     data: bytes(SWARM_PART_BYTES),
     last: boolean,
   }),
-  /** Downloader → source, after the tree: requests further groups. */
+  /** Downloader → source, after `tree`: requests further groups of the manifest's hashes. */
   groups: record({ groups: list(group, MANIFEST_GROUPS_AHEAD) }),
-  /** Source → downloader: bytes [at, at + data) of a group's runs (storage/images/manifest-form.ts), in order. */
+  /**
+   * Source → downloader: bytes [at, at + data) of an encoded group of the manifest's hashes
+   * (storage/images/manifest-form.ts), in order.
+   */
   group: record({
     group,
     total: integer(1, MANIFEST_GROUP_BYTES_MAX),

@@ -193,11 +193,11 @@ const links = looseList(
   record({
     site: siteId,
     rttMs: optional(number(0, 1_000_000)),
-    /** The fraction of the packets from the author's side that are lost. */
+    /** The fraction of the packets from the publishing peer's side of the link that are lost. */
     loss: optional(share),
     sentBytesPerS: counter,
     receivedBytesPerS: counter,
-    /** The highest rate in either direction since the author's start. */
+    /** The highest rate in either direction since the publishing peer started. */
     mostBytesPerS: counter,
   }),
   SITE_LINKS_MAX,
@@ -260,7 +260,10 @@ const vmMarks = {
   takeover: optional(
     record({ from: text(128, 0), how: known(...TAKEOVER_KINDS), at: text(32), stateAt: text(32) }),
   ),
-  /** The state of the VM's synchronous copy, the host that holds the copy, and the reason why the VM is not armed. */
+  /**
+   * The state of the VM's synchronous copy, the host that holds the copy, and the reason why the VM is not armed for
+   * automatic failover.
+   */
   copy: optional(
     record({
       state: known(...COPY_STATES),
@@ -412,7 +415,7 @@ const digestContent = {
   vms: looseList(digestedVm, DIGEST_VMS_MAX),
   /** The peers of the site. The first release omits them. */
   hosts: optional(looseList(digestedHost, SITE_PEERS_MAX)),
-  /** The feature level that the site can follow. Absent below FLEETS. */
+  /** The highest feature level that the site can follow. It is absent below the level FLEETS. */
   level: optional(integer(0, 2 ** 16)),
   /** Voters that do not answer, while the site has no leader. */
   missing: optional(looseList(peerId, VOTERS_MAX)),

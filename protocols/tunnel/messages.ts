@@ -43,7 +43,7 @@ export type TunnelParameters = Of<typeof answer>
 const ask = tagged({
   /** Proposes a tunnel. `round` picks the address to try, and `needsRelay` asks the receiver to relay for the sender. */
   offer: record({ ...terms, round: counter, needsRelay: boolean }),
-  /** From which address and port do the sender's packets arrive? */
+  /** Asks the receiver from which address and port the sender's WireGuard packets arrive. */
   where: record({}),
   /** The sender no longer needs the tunnel. `hasLeft` means that the sender is no longer on any network. */
   close: record({ hasLeft: boolean }),

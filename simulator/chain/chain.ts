@@ -1,4 +1,7 @@
-/** One run of a chain: performs commands and faults, writes them down as a script, and shows everything to the checkers. */
+/**
+ * One run of the simulated chain of shops: performs commands and faults, writes them down as a script, and shows
+ * everything to the checkers.
+ */
 import { writeFileSync } from 'node:fs'
 import { volumesOf } from '../../node/state/volumes.ts'
 import { Addresses } from '../checkers/addresses.ts'

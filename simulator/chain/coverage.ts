@@ -8,7 +8,7 @@ import { MERGE_MOMENTS } from '../merge-moments.ts'
 import type { Exchange } from '../terminals.ts'
 import type { Guest } from './shops.ts'
 
-/** The mutating operations and spec keys that the chain does not cover, grouped by the reason. */
+/** The mutating operations and spec keys that the `chain` scenario does not cover, grouped by the reason. */
 export const EXCEPTIONS: Readonly<Record<string, readonly string[]>> = {
   'They lead into a guest, and a simulated one has no system.': [
     'vm.console',
@@ -52,7 +52,7 @@ export class Coverage {
   }
 }
 
-/** Returns everything that the chain must cover, such as `vm.move`, `spec.disks.volume` and `copy merged`. */
+/** Returns everything that the `chain` scenario must cover, such as `vm.move`, `spec.disks.volume` and `copy merged`. */
 export function subjects(): string[] {
   const operations = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? method : []))
   const keys = keysOf(storedSpec.toJSONSchema({ unrepresentable: 'any' }) as Schema, 'spec')

@@ -44,7 +44,7 @@ const THEFTS_EVERY = 6
 const SLOW_SHARE = 0.3
 /** The probability that a dead host is replaced by a spare. */
 const SPARE_SHARE = 0.35
-/** The time that a spare gets to start a new generation of the site's log and to finish its downloads. */
+/** The time that a spare host gets to start a new generation of the site's log and to finish its downloads. */
 const SPARE_MS = 120_000
 /**
  * The most Raft terms that a site may use in a minute with a slow host. Two elections raise the election timeout to its
@@ -292,7 +292,7 @@ async function pullPlug(chain: Chain): Promise<void> {
 async function readEverything(chain: Chain): Promise<void> {
   const { data, shops } = chain
   const sinceMs = shops.world.nowMs
-  // The disks of a VM that already has a finding are skipped, because that VM may not start at all.
+  // The disks of a VM for which a violation was already reported are skipped, because that VM may not start at all.
   const unseen = () =>
     data
       .unseenSince(sinceMs)
@@ -379,11 +379,12 @@ function names(
   { kind, level, next, text, title, vms = [] }: ProblemView,
   { address, host, record, site }: Vm,
 ): boolean {
-  // These two kinds report a past event, not a current problem.
+  // These two kinds of `status` message report a past event, not a current problem.
   if (kind === 'taken-over' || kind === 'recovered-site') return false
   const words = [...`${title} ${text}`.split(/[^\w/-]+/), ...next, ...vms]
   if (words.includes(address) || title.includes(`${record.name} at ${site}`)) return true
-  // This text gives the fleet with its site, and the VM by its name alone. The two names differ once the VM was renamed.
+  // The `status` message `unproven-vm` gives the fleet with its site, and the VM by its name alone. The two names
+  // differ once the VM was renamed.
   if (kind === 'unproven-vm' && words.includes(site) && words.includes(record.name)) return true
   const isOfPlace = level === 'act' && /host|site|group|disk|line/.test(kind)
   return (

@@ -1,6 +1,6 @@
 /**
- * The faults that a chain injects. A fault strikes one host or its whole site, and returns a function that ends the
- * fault.
+ * The faults that the `chain` scenario injects. A fault strikes one host or its whole site, and returns a function that
+ * ends the fault.
  */
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { SimHost } from '../host.ts'
@@ -122,7 +122,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     weight: 0.2,
     silences: 'host',
     strike(host, shops) {
-      // `raft recover` refuses to recover the mesh's log at a limited site.
+      // `raft recover` refuses to recover the mesh's log at a limited site, which the mesh does not fully trust.
       if (!shops.areLimited || host.terms.site === OFFICE) recoverLog(shops, host, MESH_GROUP)
       return unplug(host, shops)
     },

@@ -1,4 +1,7 @@
-/** Defines the chain as a kind of simulation: how to run one seed, how to sum up a batch, and how to print both. */
+/**
+ * Defines the chain of shops as a kind of simulation: how to run one seed, how to sum up a batch, and how to print
+ * both.
+ */
 import type { Kind, Range } from '../kind.ts'
 import type { Finding } from './chain.ts'
 import { type SavedScript, variantOf } from './added-faults.ts'
@@ -11,7 +14,7 @@ type Total = {
   readonly ok: boolean
   readonly seeds: number
   readonly failed: readonly number[]
-  /** Operations that never succeeded, keys that no guest had, and moments that no seed reached. */
+  /** Operations that never succeeded, spec keys that no guest had, and moments of a disk merge that no seed reached. */
   readonly leftOut: readonly string[]
   readonly commands: number
   readonly cpuMs: number

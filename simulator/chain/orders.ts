@@ -43,7 +43,7 @@ function mayHaveChanged({ method, outcome, params }: Exchange): boolean {
 export class Orders {
   readonly all: Order[] = []
   readonly #shops: Shops
-  /** Every VM under every address that it has had. */
+  /** Every VM under every address (`site/name`) that it has had. */
   readonly #known = new Map<string, Vm>()
   #seen: ReadonlyMap<string, Vm> | undefined
 
@@ -95,7 +95,7 @@ export class Orders {
     )
   }
 
-  /** Each VM under every address that it has had. */
+  /** Returns each VM under every address (`site/name`) that it has had. */
   formerVms(): Vm[] {
     return [...this.#known.values()]
   }
@@ -125,7 +125,8 @@ export class Orders {
     }
     // The recovery of a site that is cut off also brings back what was deleted there meanwhile.
     const deleted = command === 'site recover' ? former.filter(({ id }) => !this.#shops.vms().has(id)) : []
-    // A limited site may prune any repository that it can write to, and may start a replica that it holds.
+    // Even a site with limited trust may prune any repository that it can write to, and may start a replica that it
+    // holds.
     const mayTouch = ({ site }: Vm): boolean =>
       ['backup prune', 'vm failover'].includes(command) || this.#shops.mayCommand(at, site)
     for (const vm of typeof about === 'function'

@@ -7,13 +7,16 @@ import type { SimHost } from '../host.ts'
 import type { Random } from '../random.ts'
 import { OFFICE, PLACES, type Shops, type Vm } from './shops.ts'
 
-/** The helpers with which a plot acts on the simulation. week.ts provides them. */
+/**
+ * The helpers with which a plot (a scripted sequence of commands and faults) acts on the simulation. week.ts provides
+ * them.
+ */
 export type Stage = {
   readonly shops: Shops
   readonly dice: Random
   /** Returns the VM as its site's log currently records it. */
   readonly vm: () => Vm
-  /** The VM's address when the plot began. */
+  /** The VM's `site/name` when the scripted sequence began. */
   readonly name: string
   readonly fresh: (prefix: string) => string
   readonly revision: (image: string) => string
@@ -80,7 +83,7 @@ const attach: Act = ({ fresh, name, type }) => type(`vm set ${name} --volume ${f
 const detach: Act = ({ name, type, vm }) =>
   type(`vm set ${name} --remove-volume ${vm().spec.disks.find(({ volume }) => volume)?.volume}`)
 
-/** The changes that a plot can make to a VM, which must have a volume. */
+/** The changes that a scripted sequence can make to a VM, which must have a volume. */
 const CHANGES: Readonly<Record<string, Act>> = {
   attach,
   detach,
@@ -109,7 +112,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   },
 }
 
-/** The updates that a plot can make to the fleet's VM at the pilot site, which is the rollout's first wave. */
+/** The updates that a scripted sequence can make to the fleet's VM at the pilot site, which is the rollout's first wave. */
 const UPDATES: Readonly<Record<string, Act>> = {
   async 'broken revision'({ revision, shops, type, vm, wait }) {
     await type(revision('broken'))

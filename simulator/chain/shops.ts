@@ -1,4 +1,7 @@
-/** The hosts of a chain, and the ground truth about them: their guests, their disks and the logs of their sites. */
+/**
+ * The hosts of a simulated chain of shops, and the ground truth about them: their guests, their disks and the logs of
+ * their sites.
+ */
 import type { SiteState, SiteVm } from '../../node/state/site.ts'
 import { fleetOfVm } from '../../node/state/site-fleets.ts'
 import { CPU_LEVELS } from '../../node/vm/cpu-levels.ts'
@@ -215,8 +218,8 @@ export class Shops {
       const known = this.#logs.get(site)
       // A forced failover recovers the log too, if the site has no majority.
       if (known !== undefined && generation > known.generation) this.recovered.add(site)
-      // Another generation counts only once most of the site's hosts follow it, because the higher of two rival
-      // generations does not always win.
+      // Another generation of the site's log, which a recovery starts, counts only once most of the site's hosts follow
+      // it, because the higher of two rival generations does not always win.
       const isNewer =
         known?.generation === generation
           ? index > known.index

@@ -118,7 +118,7 @@ const OF_MACHINES: readonly Trait[] = [
       networkConfig: 'version: 2',
     },
   }),
-  // The next two traits are rare, because they rule out many other features.
+  // The next two groups of spec keys are drawn rarely, because they rule out many other features.
   ({ dice }) => (dice.chance(0.15) ? { arch: 'arm64', os: 'other', secureBoot: false, watchdog: false } : {}),
   ({ dice }) =>
     dice.chance(0.15)

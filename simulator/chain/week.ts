@@ -32,7 +32,7 @@ const PATIENCE_MS = 6_000
 /** The time after which Godwit considers a silent host lost. */
 const LOST_MS = 20_000
 const FAULTS_LAST_MS = [1_000, 5_000, 14_000, 45_000, 70_000]
-/** The most attempts to draw a command, because a drawn row may not apply to the current state. */
+/** The most attempts to draw a command, because a drawn kind of command may not apply to the current state. */
 const DRAWS_MAX = 20
 /**
  * The time for which other commands race with a command. It is long enough for a peer to ask the other sites before it
@@ -52,8 +52,8 @@ export class Week {
   /** The VM on which each operator is working. */
   readonly #busyWith: Vm[] = []
   /**
-   * The VMs that are reserved for a plot (plots.ts). Other operators leave them alone, so that the plot's result lasts
-   * until the final checks.
+   * The VMs that are reserved for a plot, which is a scripted sequence of commands and faults (plots.ts). Other
+   * operators leave them alone, so that the plot's result lasts until the final checks.
    */
   readonly #reserved = new Set<string>()
   #names = 0
@@ -222,7 +222,10 @@ export class Week {
     }
   }
 
-  /** Types this seed's share of ERRANDS. The shares rotate, so a few consecutive seeds cover all errands. */
+  /**
+   * Types this seed's share of the fixed command sequences in ERRANDS. The shares rotate, so a few consecutive seeds
+   * cover all errands.
+   */
   async #runErrands(): Promise<void> {
     const { shops, terminals } = this.#chain
     for (const errand of ERRANDS.filter((_, at) => at % TURNS === shops.world.seed % TURNS)) {
@@ -327,7 +330,8 @@ export class Week {
   #someTerminal(vm: Vm | undefined): SimHost {
     const { shops } = this.#chain
     const heard = (site?: string): SimHost[] => shops.up(site).filter((host) => !shops.away.has(host))
-    // With limited sites, commands are typed less often at other shops, where most would be refused.
+    // When the shops have only limited trust, commands are typed less often at other shops, where most would be
+    // refused.
     const far = shops.areLimited && this.#dice.chance(0.6) ? [] : [heard(), shops.up()]
     const groups = [heard(OFFICE), heard(vm?.site), ...far].filter(({ length }) => length > 0)
     return this.#dice.pick(groups.length > 0 ? this.#dice.pick(groups) : shops.cluster.hosts)

@@ -22,7 +22,7 @@ export class Acknowledged {
   readonly vms = new Map<string, { readonly id: string; readonly name: string; readonly site: string }>()
   /** Peers whose removal was requested. */
   readonly removed = new Set<string>()
-  /** VMs of which an operator has deleted a kept copy. */
+  /** VMs of which an operator has deleted a kept copy: the disks that stay on a host after the VM has left. */
   readonly deletedCopies = new Set<string>()
   readonly #deleted = new Set<string>()
   readonly #lost = new Set<string>()

@@ -11,7 +11,7 @@ export const WATCHED_GROUP = 'watched'
 
 export class Apart {
   readonly #checkedAt = new Map<SimHost, number>()
-  /** The most VMs of the watched group that any one log has had. */
+  /** The most VMs of the checked anti-affinity group that any one site's log has had. */
   members = 0
 
   /**

@@ -11,7 +11,7 @@ export class DataDisks {
   readonly #seen = new Map<VmId, { readonly host: SimHost; readonly name: string; readonly count: number }>()
 
   /**
-   * Checks that no disk has lost its count, and records the current counts.
+   * Checks that no disk has lost the count that its guest wrote to it, and records the current counts.
    * @throws Violation
    */
   check(hosts: readonly SimHost[], mayBeDeleted: (site: string, vm: string) => boolean): void {

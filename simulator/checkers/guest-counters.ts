@@ -5,7 +5,7 @@ import { Violation } from '../scenario.ts'
 export class GuestCounters {
   readonly #newest = new Map<string, RunningGuest>()
 
-  /** Forgets a VM's count, after the VM was restored to a recovery point. */
+  /** Forgets the last value of a guest's counter, after the VM was restored to a recovery point. */
   forget(vm: string): void {
     this.#newest.delete(vm)
   }

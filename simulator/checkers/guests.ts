@@ -75,7 +75,7 @@ export class Guests {
     this.#counting.check(this.running().filter(({ vm }) => !this.#isAnew(vm)))
   }
 
-  /** Allows the VM's next count to be lower than its last count. */
+  /** Allows the next value of the guest's counter to be lower than its last value. */
   forget(vm: string): void {
     this.#counting.forget(vm)
   }

@@ -24,7 +24,7 @@ export function openVolumes({ hosts }: Cluster): { name: string; vm: string; dis
 
 const STAMP_BYTES = 32
 
-/** Returns the stamp on a disk, or an empty string for a blank disk. */
+/** Returns the stamp (the test data that a guest wrote last) on a disk, or an empty string for a blank disk. */
 export const stampOn = ({ counter, written }: Disk): string =>
   Buffer.from((written.get(COUNTER_CHUNK) ?? counter)?.subarray(0, STAMP_BYTES) ?? [])
     .toString()
@@ -39,7 +39,10 @@ export function stamp({ base, written }: Disk, text: string): void {
 export class VolumeStamps {
   /** The names of the volumes that an operator has asked to delete. */
   readonly deleted = new Set<string>()
-  /** All volumes, indexed by the id in their stamp. Names would not do, because they are unique only within a site. */
+  /**
+   * All volumes, indexed by the id in the test data that guests write to them. Names would not do, because they are
+   * unique only within a site.
+   */
   readonly #all: { name: string; count: number; vm: string }[] = []
   #open = new Set<number>()
 

@@ -11,7 +11,10 @@ import type { World } from '../world.ts'
 import { Peer, snapshotAt } from './peer.ts'
 
 export type FollowOptions = {
-  /** The number of peers in each site. The first `members` of all peers are members, one from each site in turn. */
+  /**
+   * The number of peers in each site. The first `members` of all peers are members of the Raft group, one from each
+   * site in turn.
+   */
   readonly sites: readonly number[]
   readonly members: number
   readonly loss: number
@@ -25,7 +28,7 @@ export class Mesh {
   /** The committed sequence: the entry with index i is at i - 1. */
   truth: Entry[] = []
   generation = 0
-  /** The first index of the present generation. */
+  /** The first index of the log's present generation. Each recovery starts a new generation. */
   generationIndex = 0
   loss: number
   readonly dice: Random
@@ -41,7 +44,7 @@ export class Mesh {
     this.loss = loss
     this.kept = kept
     const places = sites.flatMap((count, site) => Array.from({ length: count }, () => site))
-    // Members are spread: the first peer of each site, then the second.
+    // The members of the Raft group are spread over the sites: the first peer of each site, then the second.
     const order = places
       .map((site, n) => ({ n, turn: n - places.indexOf(site) }))
       .sort((a, b) => a.turn - b.turn)

@@ -61,7 +61,7 @@ export class Peer {
     if (this.member) this.catchUp()
   }
 
-  /** Starts new cores on the state of the disk. */
+  /** Starts new follower and source state machines from the state on the peer's disk. */
   #begin(): void {
     this.source = source.newSource(CLUSTER, GROUP, PART_BYTES)
     this.follower = follower.newFollower(this.id, CLUSTER, GROUP, this.position)

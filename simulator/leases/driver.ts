@@ -36,7 +36,10 @@ export class Driver {
   guest: Guest | undefined
   disk: Disk | undefined
   copy: Held | undefined
-  /** The time from which the keeper enforces the fence again after a suspend. */
+  /**
+   * The time from which the guest's parent process (the keeper) can again freeze a guest whose lease has expired, after
+   * a suspend of the host.
+   */
   keeperWakesMs = 0
   /** The time that `unpair` takes, in addition to the latency of every call. */
   unpairMs = 0

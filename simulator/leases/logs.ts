@@ -19,7 +19,7 @@ const ELECTION_MS = { least: 500, range: 1_500 }
  * rule may depend on that.
  */
 const DEPOSED_MS = 30_000
-/** The probability that a member joins a later generation in one tick. */
+/** The probability that a member joins a later generation of the log, which a recovery has started, in one tick. */
 const JOIN_ODDS = 0.15
 
 export type Log = {
@@ -44,7 +44,7 @@ export class Logs {
     for (const machine of site.machines) machine.log = log
   }
 
-  /** The VM in the newest state of the latest generation. */
+  /** Returns the VM's record in the newest state of the log's latest generation. */
   get record(): SiteVm {
     const latest = this.all.reduce((a, b) => (b.generation > a.generation ? b : a))
     return latest.states.at(-1)?.vms[VM.id] as SiteVm

@@ -10,7 +10,10 @@ import { Peer } from './peer.ts'
 import type { Site } from './site.ts'
 
 const IDS = [0, 1, 2].map(peerIdOf)
-/** After a suspend the keeper needs up to this long to freeze a guest. */
+/**
+ * After a suspend of the host, a guest's parent process (the keeper) needs up to this long to freeze a guest whose
+ * lease has expired.
+ */
 export const WAKE_MS = 1_000
 
 export class Machine {
@@ -45,7 +48,10 @@ export class Machine {
    * (node/cluster/data-folder/unconfirmed-grants.ts).
    */
   floor = 0
-  /** Whether the machine's grant came with a replaced folder, and no log has confirmed it yet. */
+  /**
+   * Whether the machine's grant to run the VM came from a restored data folder (`peer replace`), and no log has
+   * confirmed it yet.
+   */
   isUnconfirmed = false
   grant: Grant | undefined
   promised: Epoch | undefined

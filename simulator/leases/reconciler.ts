@@ -47,9 +47,9 @@ export class Reconciler {
     if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
     if (grant === undefined) return
     if (isNewer) return this.#write(undefined, grant.epoch)
-    // After a grant was presented, the log's record has no origin, so the grant drops its origin too unless a restore
-    // is pending. The product detects a pending restore by the disks' images. The model has no images, and compares
-    // origins.
+    // After a host has reported its grant to a recovered log, the VM's record has no `origin` (the source of its
+    // disks), so the grant drops its origin too unless a restore is pending. The product detects a pending restore by
+    // the disks' images. The model has no images, and compares origins.
     const isRestoring = grant.origin?.isCopy !== true && driver.disk?.origin !== grant.origin?.id
     if (grant.origin && !isRestoring && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
       return this.#write(newGrant(VM.id, record), promised)

@@ -1,4 +1,4 @@
-/** The site of the model: three machines, one VM, and a network whose messages are lost, late or delivered twice. */
+/** The site of the lease model: three machines, one VM, and a network whose messages are lost, late or delivered twice. */
 import type { Wish } from '../../node/features/failover/pairing/ports.ts'
 import type { Random } from '../random.ts'
 import type { World } from '../world.ts'

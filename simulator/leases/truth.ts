@@ -16,7 +16,10 @@ import type { Site } from './site.ts'
 import { VM } from './vm.ts'
 
 export class Truth {
-  /** The number of times that a guest was frozen. A freeze is counted when its fence is next moved or lifted. */
+  /**
+   * The number of times that a guest was frozen. A freeze is counted when the guest's lease deadline (its fence) is
+   * next moved or lifted.
+   */
   freezes = 0
   readonly #site: Site
   #writes = 0
@@ -90,8 +93,8 @@ export class Truth {
   }
 
   /**
-   * Returns whether all peers have applied the same log, and the only host with a grant has the disks and the fence
-   * that this log asks for.
+   * Returns whether all peers have applied the same log, and the only host with a grant has the disks and the lease
+   * deadline (fence) that this log asks for.
    */
   #isAgreed(): boolean {
     const { hosts, logs, machines } = this.#site

@@ -1,4 +1,4 @@
-/** The one VM of the model. */
+/** Defines the only VM of the lease model. */
 import { specNamed } from '../operators.ts'
 
 export const VM = {

@@ -1,6 +1,9 @@
 /** Searches for a smaller mesh in which a seed fails in the same way. */
 
-/** The most attempts. Each attempt is a whole run, which takes up to half a minute. */
+/**
+ * The most attempts to reproduce a failure with fewer peers. Each attempt is a whole run, which takes up to half a
+ * minute.
+ */
 const TRIES_MAX = 8
 
 /** Returns the name of the broken rule from a failure's text. */

@@ -100,7 +100,7 @@ export async function walk(terms: NightOptions): Promise<Night> {
   return night
 }
 
-/** Adds a smaller case to the first faults of each subject. */
+/** Shrinks the first failed seeds of each simulation, and adds the smaller case to each failure. */
 export function shrunk(faults: readonly Fault[], subjects: readonly Subject[]): Fault[] {
   const tries = new Map<string, number>()
   return faults.map((fault) => {

@@ -9,8 +9,8 @@ export type About = {
 }
 
 /**
- * The number of seeds from which a situation that no seed reached is reported. With fewer seeds, missing it may be
- * chance.
+ * The number of seeds from which the summary reports a situation that a scenario should cover but no seed reached. With
+ * fewer seeds, missing it may be chance.
  */
 const MOMENTS_AFTER_SEEDS = 20
 

@@ -93,8 +93,8 @@ function planLines(file: MeshFile, places: Places, telling: Telling): SharedLine
       telling.fault(path, `no site hangs on ${name}: it needs \`sites\`, or sites with \`line: ${name}\``)
   }
   return [...used].map(([name, sites]) => {
-    // A line that sites name as their own is their only uplink, so by default its failure isolates each of them. A line
-    // that lists `sites` only connects that group to the other sites.
+    // A line is an uplink that sites share. A line that sites name as their own is their only uplink, so by default its
+    // failure isolates each of them. A line that lists `sites` only connects that group to the other sites.
     const { alone, sites: connected } = rows.get(name) ?? {}
     return { name, sites, alone: alone ?? connected === undefined }
   })

@@ -19,7 +19,7 @@ type Named = {
 }
 
 /**
- * Returns the plan's events in order of time. For each area that is cut off as a whole, it adds a shared line to
+ * Returns the plan's events in order of time. For each area that is cut off as a whole, it adds a shared uplink to
  * `lines`.
  */
 export function planEvents(
@@ -96,7 +96,8 @@ const TARGETS: Readonly<
       )
     if (found.length === 1) return found
     if (found.length === places.sites.length) return found
-    // Cutting off an area is modelled as the failure of an implicit shared line between that area and the other sites.
+    // Cutting off an area is modelled as the failure of an implicit shared uplink between that area and the other
+    // sites.
     lines.push({ name: labelOf(typed), sites: found, alone: false })
     return [labelOf(typed)]
   },

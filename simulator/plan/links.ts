@@ -102,7 +102,10 @@ class Pairs {
   readonly #size: number
   /** The value of each pair, at the index `a * size + b`. */
   readonly #values: Float64Array
-  /** The specificity of the entry that set each pair's value, or -1 while the pair has no value. */
+  /**
+   * For each pair of sites, how specific the mesh.yaml entry is that set its value (a site is more specific than an
+   * area), or -1 while the pair has no value.
+   */
   readonly #ranks: Int8Array
 
   constructor(size: number) {
@@ -145,7 +148,8 @@ class Pairs {
  * for the whole network, or else the shortest path through other sites.
  */
 function fillTimes({ roundTrip }: MeshFile, sites: readonly Site[], times: Pairs, telling: Telling): Matrix {
-  // The notes name each pair by its areas, if the sites have areas.
+  // The notes about estimated round trips name each pair of sites by its areas (groups of sites), if the sites have
+  // areas.
   const estimated: string[] = []
   const assumed: string[] = []
   const ways = roundTrip === undefined ? shortestWays(times, sites.length) : undefined

@@ -71,8 +71,8 @@ export type PlannedEvent = {
   /** The event's duration. Undefined means until the end of the run. */
   readonly forMs: number | undefined
   /**
-   * `target` is a line, site or peer for cut; a site or peer for power and restart; an image for pull (by all sites); a VM for move
-   * (to the site `to`). The second peer of site hq is `hq/2`, and its VM db is `hq/db`.
+   * `target` is a shared uplink, site or peer for cut; a site or peer for power and restart; an image for pull (by all
+   * sites); a VM for move (to the site `to`). The second peer of site hq is `hq/2`, and its VM db is `hq/db`.
    */
   readonly kind: 'cut' | 'power' | 'restart' | 'pull' | 'move'
   readonly target: string

@@ -104,8 +104,8 @@ function fromMatrix(table: Table, telling: Telling): MeasuredPair[] | undefined 
   const rowNames = new Set(rows.map((row) => row[0]?.text.toLowerCase()))
   const titled = new Map(head.toReversed().map((cell) => [cell?.text.toLowerCase(), cell]))
   return rows.flatMap((row) => {
-    // The name's cell is taken from the header row, because the positions of those cells determine the order of the
-    // sites.
+    // The cell with the site's name is taken from the header row, because the positions of those cells determine the
+    // order of the sites.
     const from = titled.get(row[0]?.text.toLowerCase()) ?? row[0]
     return row.slice(1).flatMap((cell, index) => {
       const to = head[index + 1]

@@ -105,8 +105,8 @@ export function planSites(
   telling: Telling,
 ): Places {
   const rows = sites ?? [{ names: [...found] }]
-  // The limit is checked before the rows are expanded. A row about a single site is not counted, because it may refer
-  // to a site of another row.
+  // The limit on the number of sites is checked before the rows of mesh.yaml are expanded. A row about a single site is
+  // not counted, because it may refer to a site of another row.
   const count = rows.reduce((sum, row: SiteRow) => sum + (row.count ?? row.names?.length ?? 0), 0)
   if (count > SITES_MAX) telling.fault(['sites'], `${count} sites, over ${SITES_MAX}`)
   const named = joined(rows.flatMap((row, at) => namesOf(row, ['sites', at], tables, telling)))
@@ -136,8 +136,8 @@ export function planSites(
 }
 
 /**
- * Merges the entries into one for each site. A row about a single site overrides the values from an earlier row or
- * table about several sites.
+ * Merges the entries from mesh.yaml and its tables into one entry for each site. A row about a single site overrides
+ * the values from an earlier row or table about several sites.
  */
 function joined(named: readonly Named[]): Named[] {
   const sites = new Map<string, Named>()

@@ -1,4 +1,7 @@
-/** Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and recoveries, P1 to P3 recovery points, M1 merges. */
+/**
+ * Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and
+ * recoveries, P1 to P3 recovery points, and M1 merges of disks.
+ */
 import type { Bug } from './planted.ts'
 
 export const PEER_BUGS: readonly Bug[] = [

@@ -147,7 +147,8 @@ export class Client {
         // Without a result the member may be gone for good, so the client forgets it as the leader.
         this.#leader = ''
         if (operation.kind === 'get') return again('')
-        // An unreadable operation has certainly failed, because every retry of it gets the same answer.
+        // An operation that needs a feature which the group has not turned on (`unreadable`) has certainly failed,
+        // because every retry of it gets the same answer.
         if (answer?.kind === 'unreadable') {
           this.unreadable++
           return end('fail', undefined)

@@ -26,7 +26,7 @@ export type Durable = {
 
 type Slot = {
   readonly bytes: Map<string, Uint8Array>
-  /** For each record, the bytes that it replaced. */
+  /** For each record on the disk, the bytes of its previous version. */
   readonly under: Map<string, Uint8Array>
   readonly first: readonly Op[]
   readonly truth: Durable

@@ -9,7 +9,7 @@
  */
 import type { Done } from './history.ts'
 
-/** A possible value of the register, with the open operations placed so far. */
+/** A possible value of the register, with the pending operations that the search has linearized so far. */
 type World = { readonly value: number; readonly placed: ReadonlySet<Done> }
 
 /** The most candidate states that the search tracks. With more, it ends without a verdict. */
@@ -53,7 +53,10 @@ export function linearizable(operations: readonly Done[]): { verdict: Verdict; a
   return { verdict: 'ok' }
 }
 
-/** Adds to `found` all states that can be reached from `world` by placing open operations until `wanted` is placed. */
+/**
+ * Adds to `found` all states that can be reached from `world` by linearizing pending operations until `wanted` is
+ * linearized.
+ */
 function placedWith(world: World, wanted: Done, open: ReadonlySet<Done>, found: Map<string, World>): void {
   if (found.size > WORLDS_MAX) return
   if (world.placed.has(wanted)) {

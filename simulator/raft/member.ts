@@ -71,7 +71,7 @@ export class Member {
   life = 0
   /** Whether this member's log is lost. No other member may then count on its promises, and it never sends again. */
   gone = false
-  /** The product's adaptive timing, in setups that measure their links. */
+  /** The product's code that adapts Raft's timeouts to the links, in setups that measure their links. */
   #pacing: GroupTiming | undefined
   #raising: GroupFeatureLevel | undefined
   /** The number of messages received from other members since the term last changed. */
@@ -219,7 +219,7 @@ export class Member {
     this.host.wakeFor(this)
   }
 
-  /** Reports an outgoing message to the adaptive timing. */
+  /** Reports an outgoing message to the code that adapts Raft's timeouts to the links. */
   sends(message: Message): void {
     this.#pacing?.sent(message, true)
   }
@@ -396,7 +396,7 @@ export class Member {
     pending.done(isOurs ? answerOf(applied, index) : refused('overwritten', this.raft.leader))
   }
 
-  /** Adopts the timing that the group has agreed on, if any. */
+  /** Adopts the heartbeat interval and election timeout that the group has agreed on, if any. */
   #goByAgreed(): void {
     const { timing } = this.state
     if (timing === this.#timing || timing === undefined) return

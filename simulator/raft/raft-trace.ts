@@ -117,7 +117,10 @@ export class RaftTrace {
     this.#receive(m, name, this.#message(message))
   }
 
-  /** A write has ended, and the member receives its messages to itself. */
+  /**
+   * After a disk write has completed, traces the receipt of the member's messages to itself, which stand for its own
+   * vote and appends.
+   */
   #stored(m: MemberView): void {
     const { raft } = m
     const { durable } = raft.writing

@@ -102,7 +102,7 @@ function leaderOf(group: Group): Member | undefined {
   return leader !== undefined && isVoter(leader.raft.configuration, leader.id) ? leader : undefined
 }
 
-/** The first condition that a group does not meet, if any. */
+/** Returns the first reason why a group does not yet count as recovered from the faults, if there is one. */
 function findProblem({ group, answered }: RecoveringGroup): string | undefined {
   const leader = leaderOf(group)
   if (leader === undefined) return 'no member leads'

@@ -18,7 +18,7 @@ export type RaftScenario = {
   readonly isLong?: true
   /** The number of voters in the group; 5 by default. */
   readonly voters?: number
-  /** Schedules the events. */
+  /** Schedules the scenario's faults and checks. */
   play(script: Script): void
 }
 

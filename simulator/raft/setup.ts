@@ -54,7 +54,7 @@ export type Setup = {
     /** Whether clients retry an unanswered write within their session. */
     readonly retries: boolean
   }
-  /** Leaders measure their links, and propose timing for the group. */
+  /** Whether leaders measure their links, and propose matching Raft timeouts for the group. */
   readonly adaptive?: boolean
   /** Whether every message passes through the codec. Otherwise only messages between hosts of different versions do. */
   readonly codec: boolean
@@ -65,7 +65,7 @@ export type Setup = {
   readonly safetyUs: number
 }
 
-/** The timing of a group until it has agreed on another. */
+/** The heartbeat interval and election timeout of a group until it has agreed on other values. */
 export const PRODUCT_TIMING = { heartbeatTicks: HEARTBEAT_TICKS, electionTicks: ELECTION_TICKS }
 
 /** A millisecond and a second in µs, the unit of all times in a setup. */

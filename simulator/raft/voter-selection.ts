@@ -31,7 +31,7 @@ export class Placing {
   readonly #heardUs = new Map<string, number>()
   /** The voter-selection state of each member that currently leads. */
   readonly #roles = new Map<MemberId, Roles>()
-  /** Performed effects, in order. */
+  /** The membership changes and leadership transfers that were performed, in order. */
   readonly done: { readonly atUs: number; readonly effect: Effect }[] = []
 
   constructor(simulation: Simulation, group: Group) {
@@ -112,7 +112,7 @@ export class Placing {
     this.done.push({ atUs: this.#simulation.timeline.nowUs, effect })
     this.#simulation.record(() => `${member.id}: ${effect.kind}, ${effect.why}`)
     if (effect.kind === 'change') return member.change(effect.change, () => step(roles, { kind: 'ended' }))
-    // No event reports the end of a transfer: the rules check again after a while.
+    // No event reports the end of a leadership transfer, so the rules for selecting voters check again after a while.
     if (isVoter(member.raft.configuration, effect.to)) member.feed({ kind: 'transfer', to: effect.to })
   }
 }

@@ -30,7 +30,7 @@ export function summaryOf(measure: Measure): Summary {
   }
 }
 
-/** The number of measures that the answer names, the most important first. A reader would not keep more in mind. */
+/** The number of measures that a report's summary names, the most important first. A reader would not keep more in mind. */
 const ANSWERED = 3
 
 /** Returns the study's answer as full sentences, the most important first. */

@@ -21,12 +21,12 @@ export type Compared = {
   readonly medianA: string
   readonly medianB: string
   /**
-   * The change of the median from A to B, with its unit. `share` is the same change as a percentage of A. Both are
-   * empty if a side has no median, and `share` is also empty if A is 0.
+   * The change of the median from report A to report B, with its unit. `share` is the same change as a percentage of A.
+   * Both are empty if a side has no median, and `share` is also empty if A is 0.
    */
   readonly difference: string
   readonly share: string
-  /** How B compares with A. */
+  /** How the second report (B) compares with the first (A). */
   readonly verdict: Verdict
 }
 

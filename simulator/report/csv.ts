@@ -1,4 +1,4 @@
-/** The figures of a report as tables for spreadsheets: a row for each run, and one for each moment. */
+/** The figures of a report as tables for spreadsheets: a row for each run, or for each point in time. */
 import { csvText } from '../../node/base/csv.ts'
 import type { StudyResult } from '../study/result.ts'
 

@@ -56,7 +56,10 @@ export function strip(measure: Measure, { right, scale, ticks }: Frame = frameOf
  */
 export const LINES = 4
 const POINTS = 400
-/** The most points of a grey line, and of the small plot that each series has in the table. */
+/**
+ * The most points of a minor series' grey line in a chart, and of the small plot that each series has in the report's
+ * table.
+ */
 const POINTS_SMALL = 120
 
 const CHART = { width: 1_000, height: 260, top: 6, labels: 17 }

@@ -41,7 +41,10 @@ const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
  * images that the other hosts discard.
  */
 const MERGES_MS = [5_000, 5_000, 20_000, Infinity]
-/** The interval at which the guests' counters are checked. It is shorter than the time in which a guest counts once. */
+/**
+ * The interval at which the guests' counters are checked. It is shorter than the time between two increments of a
+ * counter.
+ */
 const COUNT_MS = 50
 const LOOK_MS = 500
 /** A host may take this long to find that it has all images. */
@@ -242,7 +245,8 @@ function checks(desk: Desk): ScenarioResult {
     if (world.nowMs < AT.calm) return
     for (const host of cluster.hosts) host.start()
     for (const vm of recordsOf(cluster)) {
-      // This start is not recorded in `forced`: every host has reported, so the start must not lead to a second guest.
+      // This start is not recorded in `forced`, which would excuse a second guest. Every host has reported its VMs, so
+      // the start must not lead to a second guest.
       const params = { name: vm.name, force: needsOperator(cluster, vm) }
       if (params.force || vm.wanted === 'stopped') ask(desk, 'vm.start', params, () => {})
     }
@@ -335,8 +339,8 @@ function create(desk: Desk, [name, ...rest]: readonly string[]): void {
   if (name === undefined) return
   const { cluster, dice, hosts } = desk
   if (recordsOf(cluster).some((vm) => vm.name === name)) return create(desk, rest)
-  // Each VM's disk has a different size. Otherwise its copy would be made from an image that is never discarded,
-  // because the image has a name or the other VM uses it.
+  // Each VM's disk has a different size. Otherwise its standby copy would be made from an image that is never
+  // discarded, because the image has a name or the other VM uses it.
   const disks = [{ image: BASE_IMAGE.name, sizeMiB: 1 + rest.length }]
   const spec = {
     ...specNamed(name),

@@ -16,7 +16,10 @@ import { ACTIONS, crash, create, KIOSK, order, PROJECT, type Stage, type } from 
 
 const FAULTS_MS = 45_000
 const LOOK_MS = 250
-/** The project's memory quota. Some revisions fit only while the shop's own operators use no memory, and some never fit. */
+/**
+ * The project's memory quota. Some revisions of the fleet fit only while the shop's own operators use no memory, and
+ * some never fit.
+ */
 const QUOTA_MIB = 180
 const UPDATE = { waves: [1, '100%'], deadline: '3s', bake: '1s' }
 const AT_ONCE = { ...UPDATE, waves: ['100%'] }
@@ -164,7 +167,7 @@ function drawRelease({ dice }: Stage, sites: readonly string[]): Release {
   return {
     sites: sites.filter((site) => !prune.includes(site)),
     prune,
-    // Most revisions go to all shops at once, because under these faults a second wave seldom opens.
+    // Most revisions go to all shops at once, because under these faults a rollout seldom reaches its second wave.
     update: dice.chance(0.6) ? AT_ONCE : UPDATE,
     count: dice.pick([1, 1, 2]),
     memoryMiB: dice.pick([32, 48, 80, 160]),

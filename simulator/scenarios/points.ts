@@ -52,8 +52,8 @@ const COMMANDS: readonly Command[] = [
     runJob(desk, 'vm.snapshot', { name }, ({ result }) => {
       desk.moment('snapshot')
       const after = guestOf(desk, name)
-      // The count is recorded only if the epoch is unchanged. Otherwise the VM was restored meanwhile, or has lost
-      // unflushed writes.
+      // The guest's counter is recorded only if the VM's ownership epoch is unchanged. Otherwise the VM was restored
+      // meanwhile, or has lost unflushed writes.
       if (before !== undefined && before.boot === after?.boot)
         desk.counted.set(result['point'] ?? '', before.count)
     })

@@ -146,7 +146,8 @@ class Play {
       )
     }
     yield* this.#until(`${name}: shown by all`, SHOWN_MS.all, () => this.#wrongView(cluster.hosts))
-    // Stopping the VM during the fault makes a change that some peers miss, and that no digest repeats.
+    // Stopping the VM during the fault makes a change that some peers miss, and that no later gossip message (digest)
+    // of the site repeats.
     const host = this.#hostOfVm()
     const stops = host !== undefined && cluster.hostsOf(host.terms.site).every(({ running }) => running)
     if (stops) yield* this.#ask(host, 'vm.stop', { name: 'web', kill: true })

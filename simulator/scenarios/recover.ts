@@ -1,8 +1,8 @@
 /**
  * Tests the recovery of a group that has lost two of three voters. The third voter was cut off from them before, so it
- * lacks their newest commits, among them the takes of moved VMs. The operator recovers the group (the mesh's or the
- * site's) on the survivor. Later the other voters return with logs of the older generation. VMs move all the time.
- * After every event no VM runs twice.
+ * lacks their newest commits, among them the `take` entries that commit moves of VMs. The operator recovers the group
+ * (the mesh's or the site's) on the survivor. Later the other voters return with logs of the older generation. VMs move
+ * all the time. After every event no VM runs twice.
  */
 import { type Routine, sleep } from '../../node/base/routine.ts'
 import { Guests } from '../checkers/guests.ts'
@@ -122,8 +122,8 @@ function* lose(stage: Stage, dice: Random): Routine {
   const survivor = dice.pick(voters)
   let others = voters.filter((host) => host !== survivor)
   moment(`${group} loses most voters`)
-  // The survivor is cut off either from the other voters or from all hosts. In the second case it also misses the
-  // hosts' reports.
+  // The voter that will survive is cut off either from the other voters or from all hosts. In the second case it also
+  // misses the hosts' reports.
   const away = dice.chance(0.5) ? others : cluster.hosts.filter((host) => host !== survivor)
   operators.evacuate(survivor)
   world.after(dice.below(UNDER_WAY_MS), () => cluster.cutOff(survivor, away))
@@ -134,7 +134,7 @@ function* lose(stage: Stage, dice: Random): Routine {
   if (others.some((host) => at(host) > at(survivor))) moment('a tail is lost')
   for (const host of others) host.cutPower()
   network.heal()
-  // Some other hosts lose power too. If such a host has taken a VM, it can report that only when it returns.
+  // Some other hosts lose power too. If such a host has taken a VM in a move, it can report that only when it returns.
   for (const host of cluster.hosts) {
     if (host === survivor || others.includes(host) || dice.chance(0.5)) continue
     world.after(dice.below(1_000), () => host.cutPower())
@@ -219,9 +219,9 @@ function checks({ cluster, group, moment, operators }: Stage): ScenarioResult {
       for (const [name, vm] of operators.agreed()) {
         const { id } = vm
         const host = cluster.host(vm.host)
-        // A VM may stay off if its source promised it, or gave it up because it was taken, and every other record of
-        // the move is lost. That includes the grant of a destination that lost power. No peer can prove that the VM was
-        // not taken, so it waits for an operator.
+        // A VM may stay off if the source of its move promised never to run it again, or gave it up because the
+        // destination had taken it, and every other record of the move is lost. That includes the grant of a
+        // destination that lost power. No peer can prove that the VM was not taken, so it waits for an operator.
         const isHeld =
           cluster.hosts.some(({ node }) => node?.context.vms.promiseOf(id)?.m !== undefined) ||
           host.node?.context.vms.grantOf(id) === undefined

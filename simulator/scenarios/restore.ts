@@ -33,9 +33,15 @@ const CANCELS_MS = 700
  */
 const OFFERED_SHARE = 0.3
 const STALL_MS = { least: 1_500, range: 3_000 }
-/** The time for a move's offer to arrive, and for the mark of the source's data folder to show the promise. */
+/**
+ * The time for a move's offer to arrive, and for the source's mark (the file that reveals a restored data folder) to
+ * reflect its promise never to run the VM again.
+ */
 const OFFER_MS = 100
-/** The interval of polling for an offer, which is shorter than a round trip inside a site. */
+/**
+ * The interval of polling for the moment when a move's source offers its VM, which is shorter than a round trip inside
+ * a site.
+ */
 const POLL_MS = 0.2
 
 export const restore: Scenario = {
@@ -88,7 +94,7 @@ export const restore: Scenario = {
   },
 }
 
-/** Hosts that were restored and not yet replaced. */
+/** The hosts whose data folder was restored from a backup, and on which `peer replace` has not run yet. */
 const refused = new WeakSet<SimHost>()
 
 function turnBack(
@@ -106,8 +112,8 @@ function turnBack(
   const backup = host.backup()
   const then = heldBy(host)
   const strike = (): void => {
-    // The restore is skipped if nothing was written since the backup, or only so recently that the mark does not show
-    // it yet.
+    // The restore is skipped if nothing was written since the backup, or only so recently that the mark file, which
+    // reveals a restored data folder, does not show it yet.
     if (!host.isOutdated(backup)) return moment('nothing noted since')
     const now = heldBy(host)
     if ([...then].some((grant) => !now.has(grant))) moment('with a grant that was given up since')
@@ -139,7 +145,7 @@ function turnBack(
   })
 }
 
-/** Calls `then` as soon as the host has promised a VM to a running peer. Gives up at `untilMs`. */
+/** Calls `then` as soon as the host has promised to hand a moving VM over to a running peer. Gives up at `untilMs`. */
 function whenOffered(
   cluster: Cluster,
   host: SimHost,

@@ -125,7 +125,8 @@ function* cutAndHeal(stage: Stage): Routine {
   if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
   yield* sleep(dice.within(CUT_MS))
   const intervene = plot.intervention()
-  // A peer that is being removed needs no intervention, and a peer with an intervention is not removed afterwards.
+  // A peer that is being removed needs no manual intervention (a recovery, restore or replacement), and a peer with an
+  // intervention is not removed afterwards.
   const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
   const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
   if (sides.apart.length > 0 && sides.rest.length > 0) intervene?.(stage, sides)

@@ -18,7 +18,7 @@ type FaultWindow = {
 /** How long a struck voter is away: longer than an election, and short enough that it is back before the next strike. */
 const AWAY_MS = { least: 1_500, range: 2_500 }
 const EVERY_MS = { least: 2_500, range: 2_500 }
-/** How long a strike waits for a move in progress. */
+/** How long a fault of the leader is delayed, so that it hits a move in progress. */
 const WAIT_MS = 1_000
 const POLL_MS = 10
 
@@ -26,7 +26,10 @@ type Struck = { readonly cluster: Cluster; readonly leader: SimHost; readonly vo
 /** A function that causes a fault, and returns the functions that repair it. */
 type Strike = (struck: Struck) => (() => void)[]
 
-/** The faults that strike a leader, keyed by the name of the moment that the scenario records for each. */
+/**
+ * The faults that strike a leader, keyed by the name of the coverage counter (moment) that the scenario records for
+ * each.
+ */
 const STRIKES = {
   'leader killed': ({ leader }) => [kill(leader)],
   'leader without power': ({ leader }) => [cutPower(leader)],

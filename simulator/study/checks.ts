@@ -11,7 +11,7 @@ const GUESTS = [
   { rule: 'counting', name: 'No VM loses what it had written to its disk' },
 ]
 
-/** Returns the checks as "not checked", for a question that does not simulate complete peers. */
+/** Returns the checks as "not checked", for a question of `godwit sim` that does not simulate complete peers. */
 export const unchecked = (why: string): Check[] =>
   GUESTS.map(({ name }) => ({
     name,

@@ -5,7 +5,7 @@
 import type { MeshPlan, SharedLine } from '../plan/mesh-plan.ts'
 
 /**
- * Returns the shared line that counts as the backbone.
+ * Returns the line (an uplink that sites share) that counts as the backbone.
  *
  * @param named The name of a line, an area or a site. If it is `undefined`, the line that separates the most sites is
  * chosen.
@@ -23,7 +23,7 @@ function mostSeparating(plan: MeshPlan, lines: readonly SharedLine[]): SharedLin
   return lines.toSorted((a, b) => parted(plan, b) - parted(plan, a)).find((line) => parted(plan, line) > 0)
 }
 
-/** Returns the number of pairs of sites that a failure of the line separates. */
+/** Returns the number of pairs of sites that a failure of the shared uplink separates. */
 const parted = ({ sites }: MeshPlan, { sites: inside }: SharedLine): number =>
   inside.length * (sites.length - inside.length)
 
@@ -37,8 +37,8 @@ function areasOf({ sites }: MeshPlan): SharedLine[] {
 }
 
 /**
- * Makes up a backbone for a plan without lines and areas. It finds the two sites that are farthest apart, and puts
- * every other site on the side of the nearer of the two.
+ * Makes up a backbone for a planned network that names no shared uplinks and no areas. It finds the two sites that are
+ * farthest apart, and puts every other site on the side of the nearer of the two.
  */
 function byDistance({ sites, roundTripMs }: MeshPlan): SharedLine | undefined {
   const ms = (a: number, b: number): number => roundTripMs[a]?.[b] ?? 0

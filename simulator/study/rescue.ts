@@ -34,7 +34,10 @@ const RESCUE_MS_MAX = 180_000
  * minutes.
  */
 const PHASE_MS_MAX = 120_000
-/** The most VMs that get a finding each. If there are more, VMs with the same outcome share a finding. */
+/**
+ * The most VMs that each get a finding of their own in the report. If there are more, VMs with the same outcome share a
+ * finding.
+ */
 const FINDINGS_MAX = 6
 
 const guestsOn = (hosts: readonly SimHost[]): RunningGuest[] =>
@@ -56,7 +59,7 @@ export class Rescue {
   readonly #cutMs: number
   #isOver = false
 
-  /** Runs the scene to the moment at which the power is to fail. */
+  /** Runs the simulation to the moment at which the power is to fail. */
   constructor(scene: Scene, notes: Notes, lost: readonly SimHost[]) {
     this.#scene = scene
     this.#notes = notes

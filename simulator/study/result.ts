@@ -6,7 +6,7 @@ export type StudyResult = {
   readonly question: string
   /** The question in words, such as 'What happens when the backbone fails?' */
   readonly title: string
-  /** The line, site or image that the question is about, if the operator named one. */
+  /** The shared uplink, site or image that the question is about, if the operator named one. */
   readonly target?: string
   readonly version: string
   readonly commit: string

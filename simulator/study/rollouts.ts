@@ -12,7 +12,10 @@ const UPDATE = { waves: ['2%', '10%', '50%', '100%'], deadline: '5s', bake: '2s'
 const WAIT_MS_MAX = 300_000
 /** If no other peer can take over, the leader returns after this time. */
 const LEADER_AWAY_MS = 90_000
-/** The interval of polling for a site's verdict on a revision. It is shorter than the verdict takes to reach the leader. */
+/**
+ * The interval of polling for a site's verdict on whether a fleet's revision works. It is shorter than the verdict
+ * takes to reach the leader.
+ */
 const VERDICT_STEP_MS = 20
 
 export class Rollouts {

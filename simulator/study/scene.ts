@@ -17,8 +17,8 @@ import { MEETING_MS, REST_AFTER_MS, WATCH_MS } from '../../protocols/limits.ts'
 
 const RETRY_MS = 250
 /**
- * The range of the random time that is added to a pause. It exceeds the periods of the peers' heartbeats, probes and
- * checks of the voters.
+ * The range of the random time that is added to the mesh's idle time before a fault. It exceeds the periods of the
+ * peers' heartbeats, probes and checks of the voters.
  */
 const REST_MS_MORE = 2_000
 /**
@@ -26,7 +26,7 @@ const REST_MS_MORE = 2_000
  * has seen them for some seconds, and one at a time.
  */
 const SETTLE_MS = { unchanged: 3_000, max: 60_000 }
-/** The time for all voters to receive the timing that the leader has proposed, even over a satellite link. */
+/** The time for all voters to receive the Raft timeouts that the leader has proposed, even over a satellite link. */
 const FITTED_MS = 2_000
 /** A VM whose creation was refused this often does not fit. */
 const ATTEMPTS_MAX = 20

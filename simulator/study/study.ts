@@ -50,8 +50,8 @@ export function resultOf(
 }
 
 /**
- * Merges the findings of all seeds, and counts the seeds that agree. The shown seed's findings come first, in their
- * order.
+ * Merges the findings of all seeds, and counts the seeds that agree. The findings of the seed that the report shows in
+ * detail come first, in their order.
  */
 function commonFindings(
   answers: readonly SeedAnswer[],

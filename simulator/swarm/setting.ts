@@ -40,8 +40,8 @@ export type Kind = {
 }
 
 /**
- * The default setting. Its image of 128 MiB has at least 42 chunks for each doubling of the peers, so filling the
- * pipeline and the tail take only a few per cent of the time.
+ * The default parameters of a simulated swarm. The image of 128 MiB has at least 42 chunks for each doubling of the
+ * peers, so filling the pipeline and the tail take only a few per cent of the time.
  */
 export const SETTING: Setting = {
   peers: 1_000,

@@ -61,12 +61,12 @@ type Row = readonly [key: number, pack: number, at: number, start: number]
 export class BlobTable {
   readonly packs: Pack[] = []
   readonly #rows = new IdTable(4)
-  /** Patches whose base is in no pack so far. */
+  /** The patches (chunks stored as differences from a base chunk) whose base is in no pack so far. */
   #waiting: Row[] = []
 
   /**
    * Adds the blobs of these packs.
-   * @param addedBytes The number of bytes that sealing adds to a pack's table.
+   * @param addedBytes The number of bytes that sealing (encryption and authentication) adds to a pack's table.
    */
   addPacks(packs: readonly Pack[], addedBytes: number): void {
     this.#rows.reserve(packs.reduce((sum, { table }) => sum + (table?.length ?? 0), 0) / ENTRY_BYTES)
@@ -102,7 +102,10 @@ export class BlobTable {
     }
   }
 
-  /** Adds a patch if its base is in the table, and returns whether the base was found. */
+  /**
+   * Adds a patch (a chunk stored as its differences from a base chunk) if its base is in the table, and returns whether
+   * the base was found.
+   */
   #addPatch(row: Row): boolean {
     const hasBase = this.#find(this.#baseId(row[1], row[2])) !== -1
     if (hasBase) this.#add(row)

@@ -1,4 +1,7 @@
-/** Reads chunks with the bases of their patches (storage/images/patch.ts). */
+/**
+ * Reads chunks from a backup repository. A chunk that is stored as a patch, which holds its differences from a base
+ * chunk, is read with its whole chain of bases (storage/images/patch.ts).
+ */
 import { inWorker } from '../files/workers/pack-pool.ts'
 import type { Chain } from '../images/patch.ts'
 import type { Blob } from './blob-table.ts'
@@ -26,8 +29,8 @@ export function linksOf({ blobs }: Index, row: number): Blob[] {
 type ReadChain = { readonly row: number; readonly blob: Blob; readonly chain: Chain | undefined }
 
 /**
- * Reads the chains of `rows` in order, and yields them in batches. A base that several chains of a batch share is read
- * once.
+ * Reads the chain of each index row in order (a whole chunk and the patches on top of it), and yields them in batches.
+ * A base that several chains of a batch share is read once.
  */
 export async function* readChains(reader: Reader, rows: Iterable<number>): AsyncGenerator<ReadChain[]> {
   let batch = new Map<number, Blob[]>()
@@ -67,8 +70,8 @@ async function readBatch(
 const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
 
 /**
- * Rebuilds a chunk from its chain, and returns it as one compressed frame, or as an empty frame if `packs` is false.
- * Returns `undefined` unless the chunk matches `id`.
+ * Rebuilds a chunk from its chain (a whole chunk and the patches on top of it), and returns it as one compressed frame,
+ * or as an empty frame if `packs` is false. Returns `undefined` unless the chunk matches `id`.
  */
 export async function rebuild(id: string, chain: Chain, packs: boolean): Promise<Uint8Array | undefined> {
   const { chains, transfer } = movable([chain])
@@ -78,8 +81,8 @@ export async function rebuild(id: string, chain: Chain, packs: boolean): Promise
 }
 
 /**
- * Copies the chains into one buffer that can be transferred to a worker. Posting the frames directly would copy the
- * whole underlying buffer of each.
+ * Copies the frames of these patch chains into one buffer that can be transferred to a worker. Posting the frames
+ * directly would copy the whole underlying buffer of each.
  */
 export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
   const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))

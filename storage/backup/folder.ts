@@ -103,8 +103,8 @@ export function folderObjects(root: string): Objects {
     // The page cache may answer a read although the file system is frozen or its server is gone. Deleting a file that does not exist
     // has to ask the file system, and changes nothing.
     probe: () => unlink(join(root, `probe-${randomBytes(8).toString('hex')}`)),
-    // The deletion is synced, because a pack may be deleted only once no record that needs it can reappear after a
-    // power cut.
+    // The deletion is synced, because a pack may be deleted only once no backup's record that needs it can reappear
+    // after a power cut.
     remove: (name) =>
       described(
         rm(join(root, name), { force: true })

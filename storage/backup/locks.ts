@@ -30,7 +30,10 @@ const RENEW_MS = 60_000
  */
 export const STALE_MS = 10 * 60_000
 const LOOK_MS = 1_000
-/** The longest time that a backup waits for a sweep, which may copy up to a sixth of the repository. */
+/**
+ * The longest time that a backup waits for a sweep (the repository's garbage collection), which may copy up to a sixth
+ * of the repository.
+ */
 const WAIT_MS = 6 * 3_600_000
 
 const LOCK = /^locks\/(write|sweep)-(\w+)-(\w+)-[0-9a-f]{32}$/
@@ -75,8 +78,8 @@ async function take(
 ): Promise<Lock & { others(): Promise<string[]> }> {
   const write = async (): Promise<string> => {
     const name = `locks/${kind}-${peer}-${run}-${randomName()}`
-    // In a folder the lock is an empty file, which needs no disk block, so a full disk can be swept. In a bucket it has
-    // one byte, because some servers reject empty objects.
+    // In a folder the lock is an empty file, which needs no disk block, so garbage can be collected on a full disk. In
+    // a bucket it has one byte, because some servers reject empty objects.
     await objects.put(name, Buffer.from(isFolder(objects.place) ? '' : '\n'))
     return name
   }

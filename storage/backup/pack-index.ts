@@ -14,7 +14,10 @@ import type { Repository } from './repository.ts'
 
 export type Index = {
   readonly blobs: Blobs
-  /** The number of rows that depend on no damaged pack. All later rows need a pack that is marked as suspect. */
+  /**
+   * The number of index rows (one for each blob) that depend on no damaged pack. All later rows need a pack that is
+   * marked as suspect.
+   */
   readonly soundRows: number
   readonly packs: readonly Pack[]
   /** The size of each index object, by its name. */
@@ -69,7 +72,7 @@ export class IndexCache {
       this.#last?.table.packs.every(isKept) &&
       this.#last.objects.keys().every((name) => objects.has(name))
     const last = hasOnlyGrown ? this.#last : undefined
-    // The cached table is forgotten until this read succeeds, because a failed read leaves it half updated.
+    // The cached table of blobs is forgotten until this read succeeds, because a failed read leaves it half updated.
     this.#last = undefined
     const table = last?.table ?? new BlobTable()
     for (const pack of table.packs) packs.set(pack.id, pack)

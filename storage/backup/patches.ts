@@ -15,9 +15,15 @@ import type { Reader } from './packs.ts'
 import type { StoredImage } from './repository.ts'
 import { GROUP_PARTS, readNode } from './trees.ts'
 
-/** The most patches in one chain. Each patch may cost a restore one more request. */
+/**
+ * The most patches (differences from an earlier chunk) that may be stacked on one whole chunk. Each patch may cost a
+ * restore one more request.
+ */
 export const DEPTH_MAX = 16
-/** A frame below this size is stored whole, because a patch would save too little to justify reading its base. */
+/**
+ * A compressed chunk below this size is stored whole, because a patch against an earlier chunk would save too little to
+ * justify reading its base.
+ */
 const FRAME_BYTES_MIN = 4_096
 
 /** A chunk that the repository lacks. `base` is the index row of the chunk against which it may be patched. */

@@ -26,7 +26,10 @@ import { unusable } from './objects.ts'
 import type { Work } from './place-process.ts'
 import type { PlaceTerms } from './place-work.ts'
 
-/** How long an idle process is kept, so that the consecutive backups of a schedule share the index in its memory. */
+/**
+ * How long a repository's idle child process is kept, so that the consecutive backups of a schedule share the index in
+ * its memory.
+ */
 const IDLE_MS = 30_000
 /**
  * A process is killed when its repository has not answered for this long. By then other hosts regard its locks as stale

@@ -74,7 +74,7 @@ export class RepositoryAccess {
         : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
     const before = (await this.#read()) ?? { place, keys: [], plain: false, isUsed: false }
     const keys = [...new Set([given ?? [], before.keys].flat())]
-    // Credentials with which an operator only reads do not replace those that a schedule needs.
+    // Credentials with which an operator only reads do not replace those that scheduled backups need.
     const keepsLogin =
       !writes && login !== undefined && isSameServer(before, login) && (await this.#isReachable(before))
     let known: Known = {
@@ -142,8 +142,8 @@ const isSameServer = ({ login }: Known, { endpoint = login?.endpoint }: Login): 
 
 /**
  * Returns the key with which to open the repository, or a key that makes `openRepository` report why it cannot be used.
- * Anyone who can write to the repository can replace its marker. So an unencrypted repository is accepted only if an
- * operator has allowed that, or only reads and has no key.
+ * Anyone who can write to the repository can replace its marker file, which says whether it is encrypted. So an
+ * unencrypted repository is accepted only if an operator has allowed that, or only reads and has no key.
  */
 function keyFor(
   { fingerprint }: { fingerprint?: string },

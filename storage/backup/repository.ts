@@ -78,7 +78,10 @@ export type Backup = Of<typeof backup>
 export const drill = record({ point: text(26), atMs: count, why: text(1_000, 0) })
 export type Drill = Of<typeof drill>
 
-/** The size limit of a decompressed record. A spec and the groups of the largest disks take less. */
+/**
+ * The size limit of a decompressed record. A VM's spec and the ids of the manifest groups of the largest disks take
+ * less.
+ */
 const RECORD_BYTES_MAX = 16 * 1024 ** 2
 export const RECORD = /^points\/[0-9a-z]{8}-[0-9A-Z]{26}\/[0-9A-Z]{26}$/
 

@@ -132,7 +132,7 @@ export async function save(
           parts.push(await addChunks(all.subarray(at, at + PART_BYTES), chunkBytes, () => bases(number)))
         }
         await packBatches(0)
-        // The parts of a group are stored next to each other in a pack, so that one request reads them.
+        // The manifest parts of one group are stored next to each other in a pack, so that one request reads them.
         const ids: Buffer[] = []
         for (const each of parts) ids.push(await addNode(each))
         groups.push((await addNode(Buffer.concat(ids))).toString('hex'))

@@ -7,7 +7,7 @@ import { createCipheriv, createDecipheriv, createHash, hash, hkdfSync, randomByt
 export type Sealer = {
   /** An identifier of the key that reveals nothing about the key. It is absent in an unencrypted repository. */
   readonly fingerprint?: string
-  /** The number of bytes that sealing adds to the content. */
+  /** The number of bytes that sealing (encryption and authentication) adds to the content. */
   readonly addedBytes: number
   /**
    * Seals the content and binds it to `label`, which names the content. The result cannot be opened under another

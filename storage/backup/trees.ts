@@ -16,7 +16,7 @@ export const GROUP_PARTS = 256
 
 export const blobIdOf = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
 
-/** Returns the non-zero ids in a part or a group, with their positions. */
+/** Returns the non-zero ids in a node of a manifest's tree (a part or a group), with their positions. */
 export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number }[] {
   const ids = []
   for (let at = 0; at + HASH_BYTES <= node.length; at += HASH_BYTES)
@@ -65,7 +65,8 @@ export function changed({ index, onChanged, repository }: Reader, blob: Blob): E
 }
 
 /**
- * Reads the parts of a group, with their positions in the group. Skips the parts for which `isKnown` returns true.
+ * Reads the parts (lists of chunk ids) of one group of a manifest, with their positions in the group. Skips the parts
+ * for which `isKnown` returns true.
  * @throws GodwitError BACKUP_DAMAGED
  */
 export async function readParts(

@@ -22,7 +22,7 @@ export async function verify(
   const reader = { index, repository, onChanged }
   const isNeeded = new Uint8Array(index.blobs.size)
   let faults = await walk(reader, backups, task, (row) => void (isNeeded[row] = 1))
-  /** For each chunk that cannot be read, the row of the blob at fault plus one. */
+  /** For each chunk that cannot be read, this holds the index row of the damaged blob, plus one. */
   const culprits = new Uint32Array(index.blobs.size)
   const isCounted = new Uint8Array(index.blobs.size)
   let bytes = 0

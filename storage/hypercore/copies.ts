@@ -30,7 +30,7 @@ const noteCodec = codec(
   'journal-copy',
   record({
     next: integer(0, 2 ** 40),
-    /** The time at which the last page arrived, by the clock of this host. */
+    /** The time at which the last page of journal entries arrived, by the clock of this host. */
     atMs: number(0, Number.MAX_SAFE_INTEGER),
     publicKey: bytes(32, 32),
     signature: bytes(64, 64),
@@ -96,8 +96,8 @@ export function openJournalCopies({
   const putAside = async (owner: PeerId): Promise<void> => {
     const all = (await namesIn(folder)).filter((name) => name.includes('-'))
     const own = await asideOf(owner)
-    // At the limit the current copy is deleted instead of an older copy. The earliest copies are the best evidence, and
-    // a dishonest peer may replace its journal again and again.
+    // At the limit on quarantined journal copies, the current copy is deleted instead of an older copy. The earliest
+    // copies are the best evidence, and a dishonest peer may replace its journal again and again.
     if (own.length >= JOURNAL_REPLACED_MAX || all.length >= JOURNALS_REPLACED_MAX)
       return rm(folderOf(owner), { recursive: true })
     await rename(folderOf(owner), join(folder, `${owner}-${wallMs()}`))
@@ -210,7 +210,7 @@ async function positionIn(folder: string): Promise<JournalPosition | undefined> 
   return undefined
 }
 
-/** Returns the position and metadata of the copy of the newest boot. */
+/** Returns the position and metadata of the copied journal of the peer's newest boot. */
 async function newest(folder: string): Promise<{ position: JournalPosition; note: Note } | undefined> {
   const boot = (await bootsIn(folder)).at(-1)
   if (boot === undefined) return undefined

@@ -204,7 +204,10 @@ class BootJournal implements HypercoreJournal {
     if (link !== undefined) await core.append([entryCodec.encode(linkEntry(atMs, link))])
   }
 
-  /** Returns the next page for a copy that has reached `after`. Only the newest JOURNAL_COPY_BOOTS_MAX boots are copied. */
+  /**
+   * Returns the next page of entries for another peer's copy of this journal that has reached `after`. Only the newest
+   * JOURNAL_COPY_BOOTS_MAX boots are copied.
+   */
   async #page(after: JournalPosition | undefined): Promise<Uint8Array | undefined> {
     const { folder, seed } = this.#boot
     const open = this.#open()
@@ -240,7 +243,7 @@ const lostEntry = (dropped: number, { atMs, n }: JournalEntry): JournalEntry => 
   kind: 'journal',
   subject: '',
   text: `${dropped} entries found no room and are lost`,
-  // This entry takes the sequence number of the last dropped entry.
+  // The entry that reports dropped entries takes the sequence number of the last dropped entry.
   ...(n !== undefined && { n: n - 1 }),
 })
 

@@ -26,7 +26,7 @@ const node = record({ index: count, size: count, hash: bytes(32, 32) })
 
 const page = record({
   boot: count,
-  /** The key of this boot, signed by the peer. */
+  /** The public key of this boot's journal, signed by the peer. */
   publicKey: bytes(32, 32),
   signature: bytes(64, 64),
   /** The proof that extends the copy's Merkle tree to the core's length. It is absent if the copy has that tree already. */
@@ -49,17 +49,17 @@ const page = record({
 export type Page = Of<typeof page>
 export const pageCodec = codec('journal-page', page, JOURNAL_PAGE_BYTES_MAX)
 
-/** The progress of the copy of one boot: the length of its Merkle tree, and the first entry that it lacks. */
+/** The progress of a copy of one boot's journal: the length of its Merkle tree, and the first entry that it lacks. */
 export type Progress = { readonly length: number; readonly next: number }
 
-/** Returns the next page for a copy, or `undefined` if the copy has all entries. */
+/** Returns the next page of entries for another peer's copy of a journal, or `undefined` if the copy has all entries. */
 export async function makePage(
   core: Hypercore,
   { length: start, next }: Progress,
   owner: Pick<Page, 'boot' | 'publicKey' | 'signature'>,
 ): Promise<Page | undefined> {
   const { length } = core
-  // The copy may even be ahead, if a power cut has removed the end of this core.
+  // The other peer's copy of the journal may even be ahead, if a power cut has removed the end of this core.
   if (next >= length) return undefined
   let first = Math.max(next, length - JOURNAL_COPY_ENTRIES_MAX)
   // Old entries that the core has dropped are skipped.
@@ -92,7 +92,7 @@ async function treePart(core: Hypercore, start: number): Promise<NonNullable<Pag
 export class OtherHistory extends Error {}
 
 /**
- * Adds a page to a copy.
+ * Adds a page of entries to the copy of a peer's journal.
  * @throws OtherHistory, or hypercore's own error if the page is not what the peer signed.
  */
 export async function addPage(core: Hypercore, { entries, first, tree }: Page): Promise<void> {

@@ -10,8 +10,8 @@ import type { ChunkStore } from './chunk-store.ts'
 
 export type Bases = {
   /**
-   * Returns the size of each chunk that a base should hold according to its manifest, or 0 for other chunks, in the
-   * order of `ids`.
+   * Returns the size of each chunk that a base (a disk's backing file) should hold according to its manifest, or 0 for
+   * other chunks, in the order of `ids`.
    */
   find(ids: readonly ChunkId[], done: Done<number[]>): void
   /** Returns the chunk as a frame. Fails with CHUNK_MISSING if no base actually has that content. */
@@ -22,8 +22,8 @@ export type Bases = {
 const SAMPLE_MAX = 16
 
 /**
- * Wraps a chunk store so that it also serves the chunks in bases. Use it only for serving: a caller that keeps chunks
- * needs them in the store itself.
+ * Wraps a chunk store so that it also serves the chunks in bases, the backing files of disks. Use it only for serving:
+ * a caller that keeps chunks needs them in the store itself.
  */
 export function withBases(chunks: ChunkStore, bases: Bases): ChunkStore {
   return {

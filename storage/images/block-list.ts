@@ -67,7 +67,7 @@ export function encodeListTail(sketch: Sketch): Uint8Array {
 }
 
 /**
- * Decodes the sketch at the end of a block list.
+ * Decodes the sketch (a sample of the fingerprints) at the end of a block list.
  * @throws GodwitError DATA_CORRUPT, and no other error, whatever the bytes are.
  */
 export function decodeListTail(encoded: Uint8Array): Sketch {

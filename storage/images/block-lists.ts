@@ -20,7 +20,7 @@ export type BlockLists = {
   sketch(image: ImageId, done: Done<Sketch>): void
   /** Returns the fingerprints of `count` blocks from `first` on, or fewer at the disk's end. Fails as `sketch` does. */
   read(image: ImageId, first: number, count: number, done: Done<Uint8Array>): void
-  /** Starts a new list, of an image with chunks of this size. */
+  /** Starts a new list of block fingerprints, for an image with chunks of this size. */
   draft(chunkBytes: number): ListDraft
   remove(image: ImageId, done: Done<void>): void
 }
@@ -41,8 +41,8 @@ export type ListDraft = {
 export const LIST_PART_BLOCKS = 32 * 1024
 
 /**
- * Returns the first part of the list, from `part` on, that has non-zero blocks. This skips most of a large disk, which
- * is empty.
+ * Returns the first part of an image's list of block fingerprints, from `part` on, that has non-zero blocks. This skips
+ * most of a large disk, which is empty.
  */
 export function nextListPart(manifest: Manifest, part: number): number {
   const blocksOfChunk = manifest.chunkBytes / BLOCK_BYTES

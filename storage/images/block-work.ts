@@ -17,7 +17,7 @@ export type BlockWork = {
   fingerprints(chunk: StoredChunk, done: Done<Uint8Array>): void
   /** Compresses a chunk for the store. The result is `undefined` if the content does not match `id`. */
   seal(id: ChunkId, content: Uint8Array, done: Done<Uint8Array | undefined>): void
-  /** Compresses the literal blocks, at most BATCH_BYTES_MAX, into a delta (delta.ts). */
+  /** Compresses the blocks that a downloader lacks, at most BATCH_BYTES_MAX, into a delta (delta.ts). */
   encodeDelta(pressed: DeltaInput, done: Done<Uint8Array>): void
   /** Returns a streaming decoder for a delta that unpacks to `bytes`, which is at most BATCH_BYTES_MAX. */
   decodeDelta(bytes: number, dictionary: readonly StoredChunk[]): DeltaDecoder

@@ -68,7 +68,10 @@ export function leafSums({ hashes }: Manifest, group: number): Buffer {
   return sums
 }
 
-/** Returns the CRC-32 of each of the PART_SLICES slices of a part, with 0 for slices beyond the end of the image. */
+/**
+ * Returns the CRC-32 of each of the PART_SLICES slices (8 chunk hashes each) of a manifest part, with 0 for slices
+ * beyond the end of the image.
+ */
 export function sliceSums(page: Uint8Array): Buffer {
   const sums = Buffer.alloc(PART_SLICES * SUM_BYTES)
   for (let at = 0; at * SLICE_BYTES < page.length; at++)
@@ -76,7 +79,10 @@ export function sliceSums(page: Uint8Array): Buffer {
   return sums
 }
 
-/** Returns the first chunk and the number of chunks of a group's slice, without chunks beyond the end of the image. */
+/**
+ * Returns the first chunk and the number of chunks of a slice (8 chunk hashes) of a manifest group, without chunks
+ * beyond the end of the image.
+ */
 export function sliceAt(size: DiskSize, group: number, slice: number): { first: number; chunks: number } {
   const first = group * GROUP_CHUNKS + slice * MANIFEST_SLICE_CHUNKS
   return { first, chunks: Math.max(0, Math.min(MANIFEST_SLICE_CHUNKS, chunkCount(size) - first)) }

@@ -67,7 +67,7 @@ export type ChunkStore = {
   damaged?(done: Done<Damaged>): void
   /**
    * Returns the base on which the caller may make a new chunk's patch itself. Unlike passing `like` in `Packed`, this
-   * saves compressing the whole chunk. Call it under a hold.
+   * saves compressing the whole chunk. Call it while a `hold` protects the base from garbage collection.
    */
   baseOf?(like: ChunkId, done: Done<NewBase | undefined>): void
   /**
@@ -76,8 +76,8 @@ export type ChunkStore = {
    */
   patches?(pairs: readonly (readonly [ChunkId, ChunkId])[], done: Done<(StoredPatch | undefined)[]>): void
   /**
-   * Sets the condition for writing patches and references. Until it is first true, the store writes only whole frames,
-   * which earlier releases can read.
+   * Sets the condition for storing chunks as patches on other chunks, or as references into disks' files. Until it is
+   * first true, the store writes only whole frames, which earlier releases can read.
    */
   linkWhile?(isAllowed: () => boolean): void
 }
@@ -94,7 +94,10 @@ export type Packed = {
    * chunk.
    */
   readonly like?: ChunkId | undefined
-  /** The link that `baseOf` returned, if the frame is a patch. */
+  /**
+   * The pointer to the base chunk that `baseOf` returned, if the frame is a patch, which holds only the differences
+   * from that base.
+   */
   readonly link?: NewBase['link'] | undefined
 }
 

@@ -15,7 +15,7 @@ import { ChunkNames } from './chunk-names.ts'
 
 export type Hold = { release(): void }
 
-/** A failure that may have lost chunks that were used under a hold. */
+/** A failure that may have lost chunks that an operation used while its hold protected them from garbage collection. */
 type Loss = { readonly why: unknown }
 
 export class ChunksInUse {
@@ -25,7 +25,10 @@ export class ChunksInUse {
    * (storage/files/in-place/in-place.ts).
    */
   #collections = 0
-  /** The number of open holds for each epoch in which holds started, oldest epoch first. */
+  /**
+   * The number of open holds (guards against garbage collection) for each epoch in which holds started, oldest epoch
+   * first.
+   */
   readonly #openHolds = new Map<number, number>()
   readonly #used = new Map<number, ChunkNames>()
   /** The holds that were open when the disk lost chunks, and that may therefore have used a lost chunk. */
@@ -86,8 +89,8 @@ export class ChunksInUse {
   }
 
   #deleteOldSets(): void {
-    // The sets are kept while a collection runs, because a manifest that was added after its mark phase may name their
-    // chunks.
+    // The sets of recently used chunks are kept while a garbage collection runs, because a manifest that was added
+    // after its mark phase may name their chunks.
     if (this.#collections > 0) return
     const [oldest = Infinity] = this.#openHolds.keys()
     for (const epoch of this.#used.keys()) if (epoch < oldest) this.#used.delete(epoch)

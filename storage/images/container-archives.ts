@@ -76,7 +76,8 @@ export class EntryCheck {
     if (this.bytes > CONTAINER_BYTES_MAX) return `with ${quoted(entry.name)} ${TOO_LARGE}`
     if (++this.#count > CONTAINER_FILES_MAX) return `it has more than ${CONTAINER_FILES_MAX} files`
     if (this.#linkText > LINK_TEXT_MAX) return `its symbolic links have more than ${LINK_TEXT_MAX} characters`
-    // In a layer such a device is refused, because replacing it as checked-tar.ts does would change the layer's digest.
+    // In an image's layer an unusual device node is refused, because replacing it as checked-tar.ts does would change
+    // the layer's digest.
     if (this.#layer > 0 && isUnusualDevice(entry))
       return `${quoted(entry.name)} is a device (${entry.device}) that a container may not have`
     const why = typeFault(entry) ?? this.#placeFault(entry)

@@ -207,7 +207,7 @@ function zstdKind(head: Buffer): FileKind {
   const flags = head[4] ?? 0
   const at = 5 + ((flags & 0x20) === 0 ? 1 : 0) + ([0, 1, 2, 4][flags & 3] ?? 0)
   const bytes = flags >> 6 === 3 && head.length >= at + 8 ? head.readBigUInt64LE(at) : 0n
-  // The limit has some slack, because an archive or a VHD is a little larger than its disk.
+  // The limit on an image's size has some slack here, because an archive or a VHD is a little larger than its disk.
   return bytes > IMAGE_BYTES_MAX + 1024 ** 3 ? refuse(tooLarge(bytes)) : { kind: 'packed', by: 'zstd' }
 }
 

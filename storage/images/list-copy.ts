@@ -45,7 +45,7 @@ export function copySharedChunks(
   copyFrom(0)
 }
 
-/** Returns the chunks of one part that both images have at the same offset, without those that are zeros. */
+/** Returns the chunks of one manifest part that both images have at the same offset, without those that are zeros. */
 function sharedChunks(manifest: Manifest, other: Manifest, first: number): number[] {
   const end = Math.min(first + COPIED_CHUNKS, chunkCount(manifest), chunkCount(other))
   const shared: number[] = []

@@ -69,7 +69,10 @@ function endOfRun(hashes: Parts, from: number, chunks: number, zeros: boolean): 
 /** Receives the hashes of the chunks from `index` on. */
 type Take = (index: number, hashes: Buffer) => void
 
-/** Decodes runs from pieces of any size. For any bytes it throws only IMAGE_INVALID, or what `take` throws. */
+/**
+ * Decodes a manifest's run-length encoded hashes from pieces of any size. For any bytes it throws only IMAGE_INVALID,
+ * or what `take` throws.
+ */
 export class RunsDecoder {
   readonly #chunks: number
   readonly #take: Take

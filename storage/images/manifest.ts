@@ -112,7 +112,7 @@ export const pauseAfter = (index: number): number => (Math.floor(index / GROUP_C
 
 let zeroTop: Uint8Array | undefined
 
-/** Returns whether the group has the full number of chunks, and all of them are zeros. */
+/** Returns whether a group of the manifest has the full number of chunks, and all of them are zeros. */
 export function isZeroGroup(tops: Uint8Array, group: number): boolean {
   zeroTop ??= nodeOver(leavesOf(Buffer.alloc(GROUP_BYTES)))
   return Buffer.compare(zeroTop, tops.subarray(group * HASH_BYTES, (group + 1) * HASH_BYTES)) === 0

@@ -44,7 +44,10 @@ export function imagesWith(
   without?: ReadonlySet<ImageId>,
 ): void {
   const found: Pick<Manifest, 'image' | 'bytes'>[] = []
-  /** This set gets only parts that have none of the chunks, because a walk ends at the first part that has one. */
+  /**
+   * This set gets only manifest parts that have none of the wanted chunks, because the walk of a manifest ends at the
+   * first part that has one.
+   */
   const seen: Seen = new Set()
   const take = (hashes: Uint8Array): void => {
     if (chunks.hasAny(hashes)) throw new GodwitError({ code: 'CANCELLED', what: 'the search in an image' })

@@ -24,7 +24,10 @@ export const HASH_BYTES = 32
  */
 export const PART_CHUNKS = 256
 export const PART_BYTES = PART_CHUNKS * HASH_BYTES
-/** A part with only zero hashes. The buffer is shared, and must not be modified. */
+/**
+ * A manifest part (the chunk hashes under one leaf) with only zero hashes. The buffer is shared, and must not be
+ * modified.
+ */
 export const ZERO_PART = Buffer.alloc(PART_BYTES)
 export const GROUP_PARTS = 256
 /**

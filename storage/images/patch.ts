@@ -31,8 +31,8 @@ export function patchBetween(base: PatchBase, frame: Uint8Array): Uint8Array | u
 }
 
 /**
- * The base of a new patch. `id` is given if the chain has no checksums. No patch is then made unless the content
- * matches `id`.
+ * The base of a new patch. `id` is given if the frames from which the base is rebuilt (`chain`) have no checksums. No
+ * patch is then made unless the content matches `id`.
  */
 export type PatchBase = { readonly chain: Chain; readonly id?: ChunkId | undefined }
 

@@ -18,12 +18,15 @@ export type Sketch = {
   readonly fingerprints: Float64Array
 }
 
-/** The densest sampling, with 1,024 samples per GiB. A base that has a hundredth of that GiB shares about ten samples. */
+/**
+ * The densest sampling, with 1,024 samples per GiB. Another image that has a hundredth of that GiB shares about ten
+ * samples.
+ */
 const SHIFT_MIN = 8
 const SHIFT_MAX = 40
 /**
- * The least share of the target's content that a base must add. With less, reading the base's block list is not
- * worthwhile.
+ * The least share of a wanted image's content that a local image must add to be chosen as a base, a source of its
+ * blocks. With less, reading the base's block list is not worthwhile.
  */
 const SHARE_MIN = 0.01
 
@@ -57,8 +60,8 @@ export function sketchOf(...lists: readonly Uint8Array[]): Sketch {
 }
 
 /**
- * Greedily chooses the bases that together contain most of `target`: each base adds the most content that the previous
- * bases lack. Returns at most BASES_MAX bases, the best first.
+ * Greedily chooses the bases, the local images that together contain most of `target`: each base adds the most content
+ * that the previous bases lack. Returns at most BASES_MAX bases, the best first.
  */
 export function chooseBases(
   target: Sketch,

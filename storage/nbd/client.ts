@@ -125,7 +125,8 @@ function operations(
       for (let position = start; position < end;) {
         const question = nextStatus(context, last)
         const isOneRun = question.isContinued
-        // A continuation begins inside the last run, so that the server extends that run instead of starting another.
+        // A block status request that continues a run begins inside the last run, so that the server extends that run
+        // instead of starting another.
         const from = isOneRun ? Math.max(start, position - OVERLAP_BYTES) : position
         const length = Math.min(question.bytes, end - from)
         const answer = await toPromise<ReadonlyMap<string, readonly Run[]>>((done) =>

@@ -103,7 +103,7 @@ function* metaContexts(terms: ExportTerms, send: (bytes: Uint8Array) => void): P
   for (let answers = 0; answers < ANSWERS_MAX; answers++) {
     const { kind, data } = yield* answer(terms, OPTION.SET_META_CONTEXT)
     if (kind === REPLY.ACK) return agreed
-    // A refusal means that the server has no contexts. A caller that needs a context reports the error.
+    // A refusal means that the server has no metadata contexts. A caller that needs a context reports the error.
     if (kind >= REPLY_ERROR) return new Map()
     if (kind !== REPLY.META_CONTEXT || data.length < 5)
       throw nbdFault(at, `contexts: an answer of type ${kind}`)

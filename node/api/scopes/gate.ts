@@ -47,7 +47,10 @@ export function askWith(context: Context, rights: Rights, { done, method, params
   context.bugs.runner(method).run(answer(), done)
 }
 
-/** Authorises a request from a peer of another site. It is used if that site is limited, or if this host names signers. */
+/**
+ * Authorises a request from a peer of another site. It is used if that site has limited rights, or if this host
+ * requires signed commands from other sites.
+ */
 export function* admitPeer(
   context: Context,
   border: Pick<Border, 'isClosed' | 'refusesUnsigned'>,

@@ -92,7 +92,7 @@ export function refusesLimited(
   command: MeshCommand,
   wallMs: number,
 ): Failure | undefined {
-  // A removed peer is refused by the row of its command, unless it repeats its own removal.
+  // A removed peer is let through here, because the command's own rule refuses it, unless it repeats its own removal.
   if (isTrusted(mesh, from) || mesh.removed?.[from] !== undefined) return undefined
   const site = mesh.peers[from]?.site ?? ''
   const row = OF_LIMITED[command.kind] as Row<MeshCommand> | undefined

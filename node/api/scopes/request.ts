@@ -11,7 +11,7 @@ export type Request<P = unknown> = {
   readonly context: Context
   readonly rights: Rights
   readonly method: RequestName
-  /** The asking peer of a limited site; undefined for an operator. */
+  /** The peer that sent the request, whose site has limited rights. It is undefined if an operator sent the request. */
   readonly from: PeerId | undefined
   /**
    * The request's parameters. A check replaces a name with the id of the object that it has checked, so that the

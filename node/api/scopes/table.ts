@@ -317,7 +317,7 @@ export const RULES: readonly Rule[] = [
     [mesh.wholeMesh],
     UNSIGNED,
   ),
-  // Jobs send these requests and cannot sign, so a site that names signers refuses them.
+  // Jobs send these requests and cannot sign, so a site that requires signed commands from other sites refuses them.
   trusted(['plan.store', 'backup.revive', 'spare.recover'], [mesh.wholeMesh]),
   trusted(['failover.recover'], [mesh.wholeMesh], { signed: SIGNED['failover.recover'] }),
   trusted(['failover.run'], [mesh.wholeMesh], { signed: SIGNED['failover.run'] }),

@@ -1,4 +1,4 @@
-/** Checks of requests that name a VM, its points or its jobs, or that bring a spec. */
+/** Checks of requests that name a VM, its recovery points or its jobs, or that bring a spec. */
 import { isDeepStrictEqual } from 'node:util'
 import { must, type Outcome, refuse } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
@@ -41,7 +41,7 @@ export const vmsOf = (request: Request): VmView[] =>
 
 /**
  * Refuses a VM outside the scope, and returns the failure if the VM cannot be shown. A name is resolved among the VMs
- * in scope first. The VM's own site is asked, because a digest may be minutes old.
+ * in scope first. The VM's own site is asked, because the digest that it publishes about its VMs may be minutes old.
  */
 function* lookUpVm(request: Request<Named>): Routine<Outcome<Answer<'vm.show'>>> {
   const { context, params } = request
@@ -94,8 +94,8 @@ export const newHere: Check<Params<'vm.create-here'>> = (request) =>
   checkSpec(request, request.params.spec, request.context.config.identity.siteName)
 
 /**
- * Refuses the option `assigned` from operators. Peers may use it, because a peer that carries out a plan assigns the
- * job of each step.
+ * Refuses the option `assigned` from operators. Peers may use it, because a peer that carries out a plan of several
+ * moves assigns the job of each move.
  */
 export const unassigned: Check<Params<'vm.move'>> = (request) =>
   request.from === undefined ? without('assigned')(request) : undefined

@@ -38,7 +38,7 @@ const ASK_HOSTS_MS = 5_000
 
 export class Border {
   readonly #context: () => Context
-  /** The passes that have been issued, by the nonce of their signature. */
+  /** The verified signatures, each of which admits one request, by their nonce. */
   readonly #passes = new Map<string, Pass>()
   #secret: Uint8Array | undefined
   /** For each host that was asked, the list of the site's hosts that it reported. */
@@ -121,8 +121,8 @@ export class Border {
     if (why !== undefined) return this.#refusal(order, why)
     const typed = checked(method, parseJson(order.params, 'order.params', REQUEST_KEYS_MAX))
     if (typed === undefined) return this.#refusal(order, 'altered')
-    // The limit on passes applies to each site separately, because any peer can sign for its own site and so could
-    // exhaust a shared limit.
+    // The limit on stored signatures (passes) applies to each site separately, because any peer can sign for its own
+    // site and so could exhaust a shared limit.
     if ([...this.#passes.values()].filter((pass) => pass.site === site).length >= SIGNATURES_KEPT_MAX)
       return { code: 'PEER_BUSY', peer: config.identity.peerName, what: 'signatures' }
     const signer = fingerprintOf(signature.slice(0, signature.indexOf(':')))

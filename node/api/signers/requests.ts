@@ -39,7 +39,8 @@ export const SIGNED = {
       ),
   // `intact` is not compared, because a forwarding peer of an older release may drop it.
   'vm.set': (context, params) => sameRequest(context, 'vm.set', params, 'intact'),
-  // A forecast needs a signature, because it stores the VM's disks as images and tells the destination their ids.
+  // The forecast of a move needs a signature, because it stores the VM's disks as images and tells the destination
+  // their ids.
   'vm.forecast': (context, params) => sameRequest(context, 'vm.forecast', params),
   'move.permit'(context, { checks, name, vm }) {
     return ({ method, params }) =>
@@ -84,7 +85,8 @@ export const SIGNED = {
     typed.method === 'site.witness' &&
     sameRequest(context, 'site.witness', asked, 'peer')(typed) &&
     (typed.params.peer === asked.peer || meansPeer(context, typed.params.peer ?? '', asked.peer ?? '')),
-  // A backup rule with a drill is refused, because the drill would run the other site's guest on this host.
+  // A backup rule with a drill (a test restore) is refused, because the drill would run the other site's guest on this
+  // host.
   'backup.tend': ({ agreement: { mesh } }, { name, rule }, from) =>
     rule.drill === undefined && homeOf(mesh.state, name).site === mesh.state.peers[from]?.site
       ? undefined

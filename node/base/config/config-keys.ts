@@ -625,8 +625,8 @@ export function defaultDataDir(env: Environment, root: boolean): string {
 }
 
 /**
- * Returns the default folder of the mark. It is outside the data folder, so that a copy of the data folder does not
- * include the mark.
+ * Returns the default folder of the mark, the file that reveals a restored or copied data folder. It is outside the
+ * data folder, so that a copy of the data folder does not include the mark.
  */
 export function defaultMarkDir(env: Environment, root: boolean): string {
   if (root) return '/var/lib/godwit-marks'

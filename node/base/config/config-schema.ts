@@ -127,7 +127,7 @@ const mailAddress = z
 /** The most recipients of alert mails. Each recipient gets a separate mail. */
 const RECIPIENTS_MAX = 16
 
-/** The most driver programs on a host. The limit is low, because every sample of the host lists them. */
+/** The most driver programs on a host. The limit is low, because every telemetry sample of the host lists them. */
 const RUNTIMES_MAX = 16
 
 /** The most rules in `transfer.limits`. Each rule is evaluated every few seconds. */
@@ -242,8 +242,8 @@ export const SCHEMAS = {
     z
       .string()
       .max(32)
-      // A bare number is a percentage. Read as GiB, it could be so small a quota that the kept copies of VMs are
-      // deleted.
+      // A bare number is a percentage. Read as GiB, it could be so small a quota that the disks kept from VMs that have
+      // moved away are deleted.
       .transform((text) => (/^\d{1,2}$|^100$/.test(text) ? `${text}%` : text))
       .refine((text) => parseQuota(text) !== undefined, 'must be a size (200GiB), a part (80%), or off'),
   ),

@@ -278,7 +278,7 @@ function split(word: string): [string, unknown] {
   return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)]
 }
 
-/** Adds the defaults. */
+/** Completes a configuration with the default of each key that is not given. */
 function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
   const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
   // The peer listens on IPv4 and IPv6 whatever addresses the host has, because addresses may be assigned after the peer

@@ -43,7 +43,7 @@ export type NodeConfig = {
   }[]
   /** Which sites may use exec, console and logs on the guests of this host (node/toolkit/closed-guests.ts). */
   readonly guestAccess: 'mesh' | 'site'
-  /** The public keys of the site's signers, sorted (protocols/signatures.ts). */
+  /** The public keys that may sign commands from outside this site, sorted (protocols/signatures.ts). */
   readonly signers?: readonly string[]
   /** The status endpoint. `url` is empty when it is off. */
   readonly http: {

@@ -82,8 +82,8 @@ export class EventHistory {
   /** For each peer whose journal was replaced, the time of the newest event known from the old journal. */
   readonly #knownMs = new Map<PeerId, number>()
   /**
-   * For each journal, the last query that found nothing. Followers repeat their queries, so this avoids reading the
-   * journal again.
+   * For each journal, the last query that found nothing. Clients that follow events repeat their queries, so this
+   * avoids reading the journal again.
    */
   readonly #nothingAfter = new Map<PeerId, string>()
   #recent: RecentEvents | undefined
@@ -226,8 +226,8 @@ export class EventHistory {
       (isFound ||= isSame(positionOf({ id: '', peer, entry }), position))
     let events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after })
     if (!isFound) {
-      // The position's entry was not found, so entries are selected by time. The journal has dropped that entry or lost
-      // it in a power cut, or the follower is ahead of this copy.
+      // The last journal entry that the following client has seen was not found, so entries are selected by time. The
+      // journal has dropped that entry or lost it in a power cut, or the follower is ahead of this copy.
       const wanted = ({ atMs }: JournalEntry): boolean => atMs > position.atMs
       events = yield* this.#tail(peer, NEWS_ENTRIES_MAX, { after: () => false, wanted })
     }

@@ -30,11 +30,14 @@ import type { EventLog } from './event-log.ts'
 /** The delay before new events are sent, so that events with the same cause are sent together. */
 const SEND_MS = 2_000
 /**
- * The delay of the first copy after a start. The peer has other work then, and loading the journal's libraries takes
- * 0.2 s of CPU.
+ * The delay from a peer's start until it first copies its journal to other peers. The peer has other work then, and
+ * loading the journal's libraries takes 0.2 s of CPU.
  */
 const START_MS = 30_000
-/** The timeout for a holder's answer. It allows for sending a page over a slow, shared link. */
+/**
+ * The timeout for the answer of a peer that holds a copy of this journal. It allows for sending a page of entries over
+ * a slow, shared link.
+ */
 const ANSWER_MS = 30_000
 const AGAIN_MS = 60_000
 /**
@@ -45,8 +48,8 @@ const REFUSALS: ReadonlySet<string> = new Set<Code>(['UNSUPPORTED', 'FRAME_INVAL
 
 type Holder = {
   /**
-   * Where the holder's copy ends. It is undefined until the holder has answered, and `none` if the holder has no copy
-   * yet.
+   * Where the holder's copy of this peer's journal ends. It is undefined until the holder has answered, and `none` if
+   * the holder has no copy yet.
    */
   position: JournalPosition | 'none' | undefined
   isBusy: boolean
@@ -66,7 +69,10 @@ type Dependencies = {
   near(): readonly PeerId[]
   /** Returns the reachable peers at other sites that may keep a copy of this journal. */
   far(): readonly PeerId[]
-  /** Receives the chosen holders, so that the peer can stay connected to them. A dial for each event would cost more. */
+  /**
+   * Receives the peers that were chosen to hold copies of this journal, so that the peer can stay connected to them. A
+   * dial for each event would cost more.
+   */
   chose?(peers: readonly PeerId[]): void
   /** Called when entries of another peer's journal have arrived. */
   learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
@@ -161,8 +167,8 @@ export class JournalCopying {
       if (pauseMs === undefined) return this.#soon()
       this.#tasks.after(pauseMs, () => {
         holder.isBusy = false
-        // After a failure the holders are chosen again, because the transport does not report the loss of a peer that
-        // was never connected.
+        // After a failure the peers that hold copies of this journal are chosen again, because the transport does not
+        // report the loss of a peer that was never connected.
         if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
         else if (this.#holders.get(peer) === holder) this.#send(peer)
       })

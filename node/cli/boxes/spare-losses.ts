@@ -1,4 +1,4 @@
-/** Says what is lost when a spare replaces a host. */
+/** Says what is lost when a spare machine replaces a host. */
 import { listed } from '../../base/text.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { localTime } from '../input/times.ts'

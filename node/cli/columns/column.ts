@@ -7,13 +7,16 @@ export type Column<T = never> = {
   readonly key: string
   /** Whether the column is shown only with `-o wide` or --columns. */
   readonly wide?: boolean
-  /** Shows a wide column in the normal table too, if any row has a value in it. */
+  /** Shows a column of `-o wide` in the normal table too, if any row has a value in it. */
   readonly isSparse?: true
-  /** The value that a sparse column treats as empty. The default is null. */
+  /**
+   * The value that counts as empty in a column that is shown only if some row has a value (`isSparse`). The default is
+   * null.
+   */
   readonly usual?: Cell
   /** The order in which columns are dropped when the terminal is too narrow, lowest number first. */
   readonly narrow?: number
-  /** An earlier name, which --columns and --sort-by still accept. */
+  /** An earlier name of the column, which --columns and --sort-by still accept. */
   readonly formerly?: string
   readonly right?: boolean
   /** Returns the raw value for CSV, sorting and filters: sizes in bytes, and times in ISO 8601. */

@@ -191,7 +191,7 @@ export const VMS: Views = {
     { key: 'at-next-start', value: (v) => v.atNextStart.join(' ') },
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
-  // An older peer sends only the id.
+  // A peer of an older release sends only the id of a deleted VM, without its name.
   'vm-deleted': view<{ id: string; name?: string }>('id', [
     'id',
     { key: 'name', value: (v) => v.name ?? '' },

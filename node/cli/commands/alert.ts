@@ -32,7 +32,7 @@ async function test(session: Session): Promise<number> {
     if (isAbsent && (await remoteOf(session.io)) === undefined) return sendHere(session)
     throw error
   })
-  // The reasons must not be cut on a narrow terminal.
+  // The table ignores the terminal's width, so that the reasons for failed deliveries are not truncated.
   await session.show('alert-delivery', answered, { ...session.output, width: undefined })
   const results = answered.value.map(({ result }) => result)
   return results.includes('failed') ? 1 : results.includes('unconfirmed') ? PARTIAL : 0

@@ -59,7 +59,7 @@ async function diagnose(session: Session): Promise<number> {
   const facts = await factsOf(session, config)
   const moved = await moveTo(session, facts.peer)
   const findings = [...findingsOf(facts), ...moved.findings]
-  // The reasons must not be cut on a narrow terminal.
+  // The table ignores the terminal's width, so that the findings of the checks are not truncated.
   const output = { ...session.output, width: undefined }
   await session.showItem('finding', findings, output)
   if (output.format === 'table')

@@ -60,7 +60,7 @@ async function check(session: Session): Promise<number> {
   } finally {
     ignore()
   }
-  // The reasons must not be cut on a narrow terminal.
+  // The table ignores the terminal's width, so that the reasons for failed cases are not truncated.
   await session.showItem('driver-case', verdicts, { ...session.output, width: undefined })
   return stop.signal.aborted ? INTERRUPTED : verdicts.some(({ result }) => result === 'failed') ? 1 : 0
 }

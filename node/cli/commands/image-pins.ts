@@ -49,7 +49,8 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
         name: 'copy',
         summary: 'with --delete: name of the VM or of the copy',
         optional: true,
-        // Copies may share images, and only one command at a time deletes an image.
+        // The kept disks of several VMs are deleted in turn, because they may share images, and only one command at a
+        // time can delete an image.
         several: 'in turn',
       },
     ],

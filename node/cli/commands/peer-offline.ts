@@ -46,7 +46,7 @@ async function replace(session: Session): Promise<number> {
   }
 }
 
-/** Prints what the replacement will do, before the operator is asked to confirm it. */
+/** Prints what `peer replace` will do, before the operator is asked to confirm it. */
 function explain(session: Session, { groups, incarnation, peer, vms, why }: Replacement): void {
   session.note(why === '' ? 'The folder is the latest one of its peer.' : `The folder is refused: ${why}.`)
   session.note(

@@ -60,8 +60,9 @@ async function perform(
 }
 
 /**
- * Returns the VMs of a replaced folder that run on no other host, so that they may start here. Only the operator knows
- * them: from `--here`, from an answer for each VM, or from `--yes` if the folder was moved together with its mark.
+ * Returns the VMs in a data folder after `peer replace` that run on no other host, so that they may start here. Only
+ * the operator knows them: from `--here`, from an answer for each VM, or from `--yes` if the folder was moved together
+ * with its mark, the file that reveals a copied folder.
  */
 async function claimed(session: Session, { begun, confirmedByMark }: Prepared): Promise<readonly string[]> {
   const typed = session.list('here')
@@ -79,7 +80,7 @@ async function claimed(session: Session, { begun, confirmedByMark }: Prepared): 
   return here
 }
 
-/** Prints what the new generation keeps and loses, before the operator is asked to confirm it. */
+/** Prints what the recovery of a Raft group keeps and loses, before the operator is asked to confirm it. */
 function explain(session: Session, begun: Begun, verb: string): void {
   const { claims, group, generationName, index, lost, peer, kept, proposed } = begun
   session.note(`Generation ${generationName} of ${group} ${verb} with ${peer} as its only voter.`)

@@ -25,7 +25,10 @@ const SECRET_MODE = 0o600
 
 const STOPPED = 'the data folder of a stopped peer'
 
-/** The option that confirms VMs after `peer replace` (node/cluster/data-folder/unconfirmed-vms.ts). */
+/**
+ * The option that confirms that VMs run on no other host, so that they may start here after `peer replace`
+ * (node/cluster/data-folder/unconfirmed-vms.ts).
+ */
 const HERE = {
   flags: '--here <vm>',
   summary: 'after peer replace: a VM that runs on no other host, so that it may start here',

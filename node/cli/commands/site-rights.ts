@@ -119,8 +119,8 @@ function grantOf(session: Session): Params<'site.grant'>['grant'] {
 type Changed = Awaited<ReturnType<Session['ask']>> & { readonly value: RightsChange }
 
 /**
- * Changes the sites one after the other, because each site that names signers needs its own signature. After a failure,
- * repeating the command continues with the remaining sites.
+ * Changes the sites one after the other, because each site that requires signed commands needs its own signature. After
+ * a failure, repeating the command continues with the remaining sites.
  */
 async function change(
   session: Session,

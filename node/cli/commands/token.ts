@@ -10,8 +10,8 @@ import type { Session } from '../session.ts'
 import { FOR, lifetimeOf, SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
 /**
- * The timeout for creating a spare's token. All peers are asked for the site's log and for recovery points, and some
- * may not answer.
+ * The timeout for creating the token of a spare machine that replaces a host. All peers are asked for the site's log
+ * and for recovery points, and some may not answer.
  */
 const SPARE_MS = 90_000
 

@@ -106,7 +106,7 @@ function explain(session: Session, plans: readonly FailoverPlan[]): void {
 }
 
 async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promise<boolean> {
-  // The peer refuses a takeover without --force, so the question leaves such VMs out.
+  // The peer refuses a takeover without --force, so the confirmation prompt leaves such VMs out.
   const done = plans.filter(({ mode }) => mode === 'fork' || session.has('force'))
   if (session.has('dryRun') || done.length === 0) return true
   const hosts = [...new Set(done.map(({ to }) => to))]

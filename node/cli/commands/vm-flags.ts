@@ -91,7 +91,10 @@ export function optionsOf({ values }: Session): Record<string, unknown> {
   return given
 }
 
-/** The layout that `--machine latest` selects on an older peer, which does not report its latest layout. */
+/**
+ * The version of the virtual hardware's layout that `--machine latest` selects on an older peer, which does not report
+ * its latest layout.
+ */
 const LATEST_OF_OLDER = 2
 
 export async function machineOf(session: Session): Promise<number | undefined> {

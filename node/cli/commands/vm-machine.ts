@@ -106,8 +106,8 @@ async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
   const waiting = await queueFor(session, name)
-  // A queued command is based on a cached copy of the spec. Reading that copy again would not resolve a conflict, so
-  // there is no retry.
+  // A command that is queued for a site is based on a cached copy of the spec. Reading that copy again would not
+  // resolve a conflict, so there is no retry.
   return waiting === undefined
     ? retryOnConflict(session, (bind) => setOnce(session, bind))
     : setOnce(session, boundTo, waiting)

@@ -18,7 +18,8 @@ export async function complete(argv: readonly string[], io: Io): Promise<void> {
   const offers = offersFor(words, await namesFor(words, io))
   if (shell === undefined) return io.out(answerReleased(words.at(-1) ?? '', offers, io))
   if (offers === 'files') return io.out(':files\n')
-  // The format cannot express tabs and line ends in a value; no valid name has them.
+  // Completion candidates with tabs or line ends are left out, because the output format cannot express them. No valid
+  // name has them.
   io.out(offers.flatMap((offer) => (isLine(offer.value) ? [lineOf(offer)] : [])).join(''))
 }
 

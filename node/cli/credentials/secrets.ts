@@ -25,7 +25,10 @@ type Recipient = {
   readonly escrow?: string | undefined
 }
 
-/** Two hosts of the escrow site are recipients, because one may be down when the spare host starts. */
+/**
+ * Secrets are also encrypted for two hosts of another site (the escrow site), which can pass them on to a spare host.
+ * There are two because one may be down when the spare host starts.
+ */
 const ESCROW_HOSTS = 2
 
 type Order = Recipient & {
@@ -88,7 +91,8 @@ export async function sealFor(
     if (found.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name })
     return found.toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
   }
-  // The escrow hosts come first, because a host that is added to a full envelope replaces the last recipient.
+  // The hosts of the escrow site come first among the recipients of the encrypted secrets, because a host that is added
+  // to a full list replaces the last recipient.
   const escrows = escrow === undefined || escrow === site ? [] : hostsOf(escrow).slice(0, ESCROW_HOSTS)
   const hosts = [...escrows, ...hostsOf(site)]
   const { sealingKeyOf } = await import('../../../protocols/libp2p/sealing-keys.ts')

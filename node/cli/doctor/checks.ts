@@ -80,7 +80,7 @@ export type Facts = {
   /** Whether the clock is synchronised, or undefined if the host cannot tell. */
   readonly isClockSynchronised: boolean | undefined
   readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
-  /** Names that this host has to resolve. */
+  /** The DNS names that this host has to resolve. */
   readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
   /** The driver programs that the configuration names. */
   readonly programs?: readonly { readonly runtime: string; readonly lacks: string | null | undefined }[]
@@ -89,7 +89,7 @@ export type Facts = {
 }
 
 type NetworkFacts = {
-  /** This host has a router, or should have one. */
+  /** Whether this host runs a router for one of Godwit's networks, or should run one. */
   readonly isUsed: boolean
   readonly fault?: RouterFault | undefined
   /** The missing requirements of networks: `root` for root privileges, or names of packages. */
@@ -338,8 +338,8 @@ export const CHECKS: readonly Check[] = [
           ),
         ),
         ...denied
-          // This is a problem only once the peer runs, because a peer that runs as root allows its configured bridges
-          // at startup.
+          // A bridge that guests may not join is a problem only once the peer runs, because a peer that runs as root
+          // allows its configured bridges at startup.
           .filter((bridge) => typeof peer === 'object' && wanted.includes(bridge))
           .map((bridge) =>
             problem(

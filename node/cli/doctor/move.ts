@@ -32,7 +32,10 @@ const STEP_MS = 120_000
 const BEAT_MS = 30_000
 /** The timeout of each cleanup step. A move that is cancelled waits up to 10 s for its destination. */
 const REMOVAL_MS = 30_000
-/** The most kept copies on one host, because the VM leaves a host at most twice. */
+/**
+ * The most copies of the test VM's disks that its moves leave behind on one host, because the VM leaves a host at most
+ * twice.
+ */
 const COPIES_MAX = 2
 const MEMORY = '32MiB'
 
@@ -168,7 +171,8 @@ class Trial {
           })
         return beat !== undefined && beat.count > (earlier?.count ?? 0) ? beat : undefined
       })
-    // Two new lines are awaited, because the first may be from the log that moved with the VM.
+    // Two new lines of the guest's output are awaited, because the first may be from the serial log that moved with the
+    // VM.
     return beatAfter(await beatAfter(before))
   }
 
@@ -218,7 +222,7 @@ class Trial {
   }
 
   /**
-   * Deletes the kept copies of the test VM on `peer`.
+   * Deletes the copies of the test VM's disks that its moves have left on `peer`.
    * @throws GodwitError NOT_FOUND once no copy is left.
    */
   async #deleteCopies(peer: string): Promise<void> {

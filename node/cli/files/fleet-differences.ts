@@ -10,8 +10,8 @@ import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { unless } from '../failures.ts'
 
 /**
- * Returns the differences between two drafts. Sealed secrets and waves are ignored, because they differ in every
- * revision.
+ * Returns the differences between two drafts of a fleet's revision. Sealed secrets and the waves of the rollout are
+ * ignored, because they differ in every revision.
  */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
   const ids = (draft?: Draft): object =>

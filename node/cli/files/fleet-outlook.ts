@@ -18,7 +18,7 @@ export type Prospect = { readonly site: string; readonly spec: NewSpec; readonly
 /** The minimum size of the disk that holds a container's writes. */
 const CHANGES_MIB_MIN = 16
 
-/** Refusals that say nothing about the spec. */
+/** The failures of a dry run that do not show whether the site could host the VM. */
 const OTHER_CAUSES = new Set(['NAME_TAKEN', 'NOT_ALLOWED', 'SIGNATURE_NEEDED', 'SITE_LIMITED'])
 
 /** Returns the warnings and refusals of the dry runs, with one line for all sites that give the same reason. */
@@ -60,8 +60,8 @@ export async function outlookOf(
 }
 
 /**
- * Returns the stand-in's storage: a blank disk of the same total size. To test host folders the stand-in must be a
- * container, so it then also needs the image.
+ * Returns the storage of the VM that stands in for a fleet's VM in a dry run: a blank disk of the same total size. To
+ * test host folders the stand-in must be a container, so it then also needs the image.
  */
 function storageOf(spec: NewSpec, hasVms: boolean): object {
   const sizeMiB = spec.disks.reduce((sum, disk) => sum + (hasVms ? 0 : (disk.sizeMiB ?? 0)), 1)

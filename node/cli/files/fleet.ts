@@ -212,8 +212,8 @@ const ofSites = (
 ): Difference[] => (sites.length === 0 ? [] : [{ kind, key, live: null, file, sites }])
 
 /**
- * Returns the sites whose hosts all joined after the site's secrets were sealed. A rollback reuses the envelopes of the
- * revision that it restores, so that revision's time counts.
+ * Returns the sites whose hosts all joined after the site's secrets were sealed. A rollback reuses the sealed secrets
+ * of the revision that it restores, so that revision's time counts.
  */
 async function sitesWithNewHosts(
   session: World['session'],
@@ -231,8 +231,8 @@ async function sitesWithNewHosts(
 }
 
 /**
- * Returns the sites that have a row but have not joined the mesh yet. A name that resembles a site without a row is
- * refused as a likely typo, because pruning would stop that site.
+ * Returns the sites that have a row in the fleet's table but have not joined the mesh yet. A name that resembles a site
+ * without a row is refused as a likely typo, because pruning would stop that site.
  */
 function absentSites(world: World, { sites }: Written, prune: readonly string[]): string[] {
   const known = new Set(world.sites.map(({ name }) => name))
@@ -400,7 +400,8 @@ function wavesOf({ number, pruned, sites, waves }: Revision): string[] {
 function withOutlook(drift: Difference, { sites }: Written, haveFilesChanged: boolean): Difference {
   const rendered = sites.find(({ name }) => name === drift.sites?.[0])?.rendered
   if (rendered === undefined || drift.key === 'state') return drift
-  // The keys of all VMs but the first start with the VM's name, such as till-2.
+  // If a fleet has several VMs at a site, the drifted keys of all VMs but the first start with the VM's name, such as
+  // till-2. That prefix is removed.
   const key = drift.key.replace(/^[^.]+-\d+\./, '')
   const isSystem = systemSlots(rendered.vm.disks, rendered.spec).some((slot) => key === `disks.${slot}.image`)
   const isReplaced = isSystem || (isUnder(lockedKeys(rendered.locked), key) && !isLasting(key))

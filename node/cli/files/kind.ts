@@ -34,7 +34,7 @@ export type Wanted = {
 }
 
 export type Plan = {
-  /** The live state on which the plan depends. The check index is a digest of it. */
+  /** The live state on which the plan depends. The number for --check-index is a digest of it. */
   readonly read: unknown
   readonly isNew?: boolean
   readonly differences: readonly Difference[]

@@ -1,4 +1,4 @@
-/** The document of a network, with its rules. */
+/** Reads and plans the YAML document of a network and its firewall rules, for `diff` and `apply`. */
 import { z } from 'zod'
 import { overlaps } from '../../../protocols/ipv4.ts'
 import { NETWORK_RULES_MAX } from '../../../protocols/limits.ts'

@@ -1,4 +1,4 @@
-/** The document of a site's policy. */
+/** Reads and plans the YAML document of a site's policy, for `diff` and `apply`. */
 import { z } from 'zod'
 import { type WrittenPolicy, writtenPolicy } from '../../placement/policy/schema.ts'
 import { checked } from './documents.ts'

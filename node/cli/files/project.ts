@@ -1,4 +1,4 @@
-/** The document of a project. */
+/** Reads and plans the YAML document of a project, for `diff` and `apply`. */
 import { z } from 'zod'
 import { QUOTA_MAX } from '../../../protocols/limits.ts'
 import { listed } from '../../base/text.ts'

@@ -94,7 +94,8 @@ class Visitor {
         const end = await this.#talk(ticket)
         if (typeof end === 'string') return end
         failure = end
-        // The host reports the typist only after a successful connection, so the reconnect timeout starts over.
+        // The host reports who has the console's keyboard only after a successful connection, so the reconnect timeout
+        // starts over.
         if (this.#typist !== undefined) lostMs = undefined
         else if (lostMs === undefined) throw failure
         this.#typist = undefined
@@ -147,7 +148,7 @@ class Visitor {
 
   /**
    * Resumes reading input once the host is ready. A host of an older release drops input that arrives before it has
-   * reported the typist.
+   * reported who has the console's keyboard.
    */
   #takeInput(): void {
     const isReady = this.#stream !== undefined && (this.#terminal.isTty || this.#typist !== undefined)

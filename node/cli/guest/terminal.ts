@@ -49,7 +49,7 @@ export function openTerminal(): Terminal {
     try {
       writeSync(1, `${isAlternate ? ALTERNATE.off.toString() : ''}${RESET}`)
     } catch {
-      // The terminal is gone.
+      // The terminal is gone, so there is nothing to restore.
     }
   }
   if (isTty) makeRaw()

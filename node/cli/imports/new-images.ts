@@ -15,8 +15,9 @@ import type { Session } from '../session.ts'
 import { Wait } from '../waits/wait.ts'
 
 /**
- * The guard's shell script. Each line of its input has a job's id and the name of that job's image. It removes the name
- * only if the job has succeeded, because another command may have taken the name otherwise.
+ * The script of the detached shell that removes the new images if this command is killed. Each line of its input has a
+ * job's id and the name of that job's image. It removes the name only if the job has succeeded, because another command
+ * may have taken the name otherwise.
  */
 export const GUARD = `lines=$(cat); case $lines in ''|*dismissed) exit ;; esac
 echo "$lines" | while read -r job name; do

@@ -18,8 +18,8 @@ export const leftComments = (left: readonly LeftBehind[]): string =>
   )
 
 /**
- * Matches an import error that lacks the real file name. Translators know no file name, and the peer knows a temporary
- * file only by its descriptor.
+ * Matches an import error that lacks the real file name. The translators of foreign VM descriptions know no file name,
+ * and the peer knows a temporary file only by its descriptor.
  */
 export const NO_NAME = /^(\/proc\/\d+\/fd\/\d+)? cannot be imported: /
 

@@ -11,7 +11,7 @@ export type Source = {
   readonly vm: ForeignVm
   /** Why the VM's disks cannot be read. A dry run still shows the spec. */
   readonly lacks?: string | undefined
-  /** Reads the source to its end, and refuses it unless it is whole. */
+  /** Reads the input of the import to its end, and returns the local paths of its files. It refuses an incomplete input. */
   read(): Promise<Paths>
 }
 

@@ -32,7 +32,10 @@ import { exitOf, follow, type JobEnd } from '../waits/job.ts'
 import { untilRunning } from '../waits/start.ts'
 import { Wait } from '../waits/wait.ts'
 
-/** How long to wait until the VM's host knows that the VM is barred. A host follows its site's log within seconds. */
+/**
+ * How long to wait until the VM's host knows that the VM is barred from starting. A host follows its site's log within
+ * seconds.
+ */
 const BAR_MS = 60_000
 const UNFINISHED = 'it is being transferred to'
 const CLOSED_STREAM = /it ended early|Premature close|EPIPE|ECONNRESET/
@@ -65,8 +68,8 @@ async function between(ends: Ends, login: string): Promise<number> {
     usage(`${name} is ${vm.state}, and only a stopped VM is transferred`, `godwit vm stop ${name}`)
   const target = `${login} (mesh ${to.mesh})`
   const { barred = `${UNFINISHED} ${target}` } = shown
-  // Only an unfinished transfer to the same mesh may be repeated. With any other bar the VM has arrived already, or may
-  // run in a third mesh.
+  // Only an unfinished transfer to the same mesh may be repeated. If the VM is barred from starting for any other
+  // reason, it has arrived already, or may run in a third mesh.
   if (!barred.startsWith(UNFINISHED) || !barred.includes(to.mesh))
     throw new GodwitError({ code: 'VM_BARRED', vm: name, why: barred })
   const bar = (changes: object, dryRun: boolean, ifDigest?: string) =>
@@ -85,7 +88,7 @@ async function between(ends: Ends, login: string): Promise<number> {
   if (!(await agreed(here, `Bar ${name} from starting here, and create it at ${to.site} of ${login}?`)))
     return 1
 
-  // The digest makes one of two concurrent transfers fail, because it finds the spec changed.
+  // The digest of the VM's spec makes one of two concurrent transfers fail, because it finds the spec changed.
   await bar({ barred }, false, digestOf(shown))
   let exit = 1
   try {
@@ -131,7 +134,7 @@ async function send(ends: Ends, source: Source): Promise<number> {
     return sendDisk(ends, { ...made.point, slot, format }, { ...image, format }, spec)
   })
   if ('exit' in imported) return imported.exit
-  // The bar is checked again, because sending the disks may have taken hours.
+  // Checks again that the source VM is barred from starting, because sending the disks may have taken hours.
   await checkStillBarred(here, source)
   const order = { spec: { ...spec, ...imported }, start: here.has('start'), variables: made.variables }
   const answered = await atDestination(there, there.ask('vm.import', order, START_MS))
@@ -154,8 +157,8 @@ async function checkStillBarred(here: Session, { barred, id }: Source): Promise<
 }
 
 /**
- * Makes recovery points until one contains the bar. A point records the spec of its host's grant, so this proves that
- * the bar is on the host's disk. Returns undefined after Ctrl-C.
+ * Makes recovery points until one contains the bar that forbids the source VM to start. A point records the spec of its
+ * host's grant, so this proves that the bar is on the host's disk. Returns undefined after Ctrl-C.
  */
 async function pointUnderBar(
   here: Session,
@@ -170,7 +173,7 @@ async function pointUnderBar(
     const spec = JSON.parse(contents.spec) as VmSpec
     await checkStillBarred(here, source)
     if (spec.barred === source.barred) return { point, spec, variables: contents.variables }
-    // The timeout starts after the first point, which has to read whole disks.
+    // The timeout starts after the first recovery point, which has to read whole disks.
     wait ??= new Wait(here, BAR_MS)
   } while (await wait.again())
   throw wait.timeout('the bar on the host of the VM', 'godwit status')

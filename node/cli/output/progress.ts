@@ -62,7 +62,7 @@ function onward(before: JobView | undefined, now: JobView): JobView {
 function line(job: JobView, nowMs: number): string {
   const { bytesPerSecond, etaSeconds, kind, phase, sources, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
-  // The line for a spent budget omits all figures, so that the suggested command fits on a terminal.
+  // The progress line for a used-up traffic budget omits all figures, so that the suggested command fits on a terminal.
   const { waitsForBudget: spent } = job
   if (spent) return clean(`${subject} waits: monthly budget used up; to go on: godwit site overdraw ${spent}`)
   const parts = [kind === 'move' ? moveHeading(job) : `${kind} ${subject}: ${phase}`]

@@ -1,6 +1,6 @@
 /**
- * Waits until a VM has the synchronous copy that its rule asks for. With automatic failover it also waits until the VM
- * is armed, if that is possible.
+ * Waits until a VM has the synchronous copy that its rule asks for. With automatic failover it also waits until the
+ * standby is ready to take the VM over (armed), if that is possible.
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
@@ -84,8 +84,8 @@ function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: numbe
 }
 
 /**
- * Returns whether the copy has the wanted state. A report with another failover mode predates the change, and does not
- * count.
+ * Returns whether the VM's synchronous copy has the wanted state. A report with another failover mode predates the
+ * change, and does not count.
  */
 function isReached(copy: CopyMark, isAutomatic: boolean, forMs: number): boolean {
   if ((copy.isAutomatic === true) !== isAutomatic) return false

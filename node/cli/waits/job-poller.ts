@@ -42,7 +42,7 @@ export type PollTerms = {
    * typo.
    */
   readonly begun?: Pick<JobView, 'kind'> | undefined
-  /** Whether the move has checks, whose result only the move's source knows. */
+  /** Whether the job is a move with health checks, whose result only the move's source knows. */
   readonly isChecked?: boolean | undefined
 }
 
@@ -114,8 +114,8 @@ export class JobPoller {
   }
 
   /**
-   * Counts a timeout, and reports several in a row as an absence. An absence whose cause is already known keeps its
-   * note and its limit.
+   * Counts a timeout, and treats the job as unreachable after several in a row. If the job is already unreachable for a
+   * known cause, the note and the time limit of that cause stay.
    */
   #late(failure: Failure): Absence | undefined {
     this.#lateAnswers++

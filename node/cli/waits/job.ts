@@ -93,7 +93,7 @@ export async function follow(
       if (interrupts > 1 && !cancelling) {
         cancelling = true
         session.note('Cancelling.')
-        // The job may have ended already; the next request shows that.
+        // The cancel may fail because the job has ended already. The next poll shows that.
         await session.ask('job.cancel', { name: id }, ANSWER_MS).catch((error: unknown) => {
           session.note(describeFailure(failureOf(error)))
         })

@@ -8,7 +8,7 @@ import type { Session } from '../session.ts'
 import { hasOutsider } from '../../state/fleet-troubles.ts'
 import { ANSWER_MS, Wait } from './wait.ts'
 
-/** The default timeout of a rollout. Each wave may have to wait for a night. */
+/** The default timeout of a rollout. Each wave of sites may have to wait for a night. */
 const ROLLOUT_MS = 7 * 24 * 3_600_000
 const LOOK_MS = 1_000
 /** How long an unresponsive peer is tolerated, which is longer than a reboot of its host. */

@@ -58,7 +58,10 @@ export class BackupGenerations {
     return group === undefined || this.#settled.has(name) || !isAlone(group)
   }
 
-  /** Asks the connected peers about each unsettled group. It is called periodically. */
+  /**
+   * Asks the connected peers whether the older history still has a leader, for each Raft group that was recovered from
+   * a backup and is still held back. It is called periodically.
+   */
   look(): void {
     for (const group of this.#groups) {
       if (this.isSettled(group.name)) continue

@@ -41,8 +41,8 @@ export type Reachability = {
   readonly reachable: boolean
   readonly forMs: number
   /**
-   * The SWIM incarnation, set only for a peer at another site of a quiet mesh. While it is unchanged the peer has not
-   * restarted, so its earlier answers stay valid.
+   * The SWIM incarnation, set only for a peer at another site of a quiet mesh, which keeps idle traffic between sites
+   * low. While it is unchanged the peer has not restarted, so its earlier answers stay valid.
    */
   readonly incarnation?: number
 }
@@ -54,10 +54,16 @@ export const uplinkOf = (named: string, site: string): string => (named === '' ?
 
 type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status' | 'level' | 'known'>
 
-/** How often voters, and members that may soon vote, are asked. Other peers are asked every ASK_OTHERS_MS. */
+/**
+ * How often voters, and members that may soon vote, are asked how well they suit as voters. Other peers are asked every
+ * ASK_OTHERS_MS.
+ */
 const ASK_MS = 5_000
 const ASK_OTHERS_MS = 20_000
-/** How often a voter at another site of a quiet mesh is asked: its power and its round trips may change. */
+/**
+ * How often a voter at another site is surveyed if the mesh keeps idle traffic low. It is still surveyed, because its
+ * power supply and its round trips may change.
+ */
 const ASK_QUIET_MS = 3_600_000
 
 export class CandidateSurvey {
@@ -71,7 +77,7 @@ export class CandidateSurvey {
   readonly #askedMs = new Map<PeerId, number>()
   /** For each peer, the number of peers to which it was last asked to report round-trip times. */
   readonly #askedAbout = new Map<PeerId, number>()
-  /** The incarnation under which a peer gave an answer that is not likely to change. */
+  /** For each peer, the SWIM incarnation under which it gave a survey answer that is not likely to change. */
   readonly #settled = new Map<PeerId, number | undefined>()
 
   /** `changed` is called when a peer's answer differs from its previous answer in more than its measurements. */
@@ -104,8 +110,8 @@ export class CandidateSurvey {
     for (const peer of this.answers.keys())
       if (!members.has(peer) && !spares.includes(peer)) this.answers.delete(peer)
     const pool = this.pool()
-    // A site with a witness and fewer than three voters is surveyed often, because none of its VMs is armed until it
-    // has three.
+    // A site with a witness and fewer than three voters is surveyed often, because none of its VMs can fail over
+    // automatically until it has three.
     const lacksVoters =
       voters.size < 3 &&
       [...members, ...spares].some((peer) => this.#knowledge.witness(this.#group.name, peer))
@@ -176,7 +182,7 @@ export class CandidateSurvey {
         return this.#transport.blame(peer, `a candidate named ${value.member}`)
       const before = this.answers.get(peer)
       this.answers.set(peer, value)
-      // A peer that has just started is still measuring its round trips, so its answer does not count as settled.
+      // A peer that has just started is still measuring its round trips, so its answer is not treated as lasting.
       if (value.uptimeMs >= MEETING_MS && !value.leaving) this.#settled.set(peer, incarnation)
       if (before === undefined || !isSame(before, value)) this.#changed()
     })

@@ -15,8 +15,8 @@ import { LED_MS } from '../raft/lower-generation.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 
 /**
- * The time after which a registered generation counts as abandoned. If it had a leader, it would replace a rival much
- * sooner.
+ * The time after which a site's recovered log (a generation) that is registered in the mesh's log counts as abandoned.
+ * If it had a leader, it would replace a rival recovery of the same log much sooner.
  */
 const ABANDONED_MS = 3 * LED_MS
 
@@ -25,8 +25,8 @@ export class RivalGenerations {
   readonly #events: Events
   readonly #clock: Clock
   /**
-   * For each group, the time since which the registered generation's founder has been a member of the rival that this
-   * peer leads.
+   * For each group, the time since which the peer whose recovery of the log is registered in the mesh has been a member
+   * of the rival recovery that this peer leads.
    */
   readonly #abandonedMs = new Map<string, number>()
   readonly #proposals = new SingleFlight()
@@ -39,8 +39,8 @@ export class RivalGenerations {
   }
 
   /**
-   * Reports the rivals of a group, and registers its generation if this peer leads it. It is called periodically for
-   * this site's group and for copies of other sites' groups.
+   * Reports rival recoveries of a site's Raft group, and registers the group's generation in the mesh's log if this
+   * peer leads it. It is called periodically for this site's group and for copies of other sites' groups.
    */
   look(group: SiteGroup, site: string): void {
     const { mesh } = this.#agreement
@@ -70,7 +70,10 @@ export class RivalGenerations {
     )
   }
 
-  /** Reports rivals of the mesh's group. That group has no registry, so its rivals are known only from their messages. */
+  /**
+   * Reports rival recoveries of the mesh's Raft group. That group has no registry, so its rivals are known only from
+   * their messages.
+   */
   lookAtMesh(): void {
     const { mesh } = this.#agreement
     this.#note(mesh.name, rivalsOf(mesh.state, mesh, ''))

@@ -39,13 +39,16 @@ type Dependencies = {
   /** Whether a peer belongs to the site of a group. */
   isOfGroup(group: string, peer: PeerId): boolean
   readonly following: Pick<LogFollowers, 'add' | 'drop' | 'followed'>
-  /** Voter selection, which a copy needs because it may become the leader of its group. */
+  /**
+   * Voter selection, which a copy of another site's log needs because this peer may become the leader of that site's
+   * group.
+   */
   readonly voters: Pick<VoterSelection, 'add' | 'drop'>
 }
 
 type Ports = { readonly clock: Clock; readonly store: Store; readonly transport: Transport }
 
-/** How often copies that are no longer needed are deleted. */
+/** How often copies of other sites' logs that are no longer needed are deleted. */
 const CLEAN_MS = 10_000
 
 export class SiteCopies {
@@ -74,7 +77,7 @@ export class SiteCopies {
     })
   }
 
-  /** Opens every copy that is on disk. */
+  /** Opens every copy of another site's log that is on disk. */
   start(): void {
     const prefix = key('raftMember', '')
     for (const [at] of this.#ports.store.recovered(prefix)) this.#open(at.slice(prefix.length))
@@ -132,8 +135,8 @@ export class SiteCopies {
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
-    // The refusal counts even for a member, because a witness never hears that the entry which removes it was
-    // committed.
+    // The leader's refusal to serve the log ends the copy even for a member, because a witness never hears that the
+    // entry which removes it was committed.
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed || group.role === 'leader'
     const { copies = [], witness } = group.state
     return group.isMember(peer) || group.appliedIndex === 0 || copies.includes(peer) || witness === peer

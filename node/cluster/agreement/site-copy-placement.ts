@@ -31,7 +31,10 @@ type Answer = ReturnType<typeof copyAnswer.decode> & {
 }
 
 export const PLACE_COPIES_MS = 5_000
-/** How often a peer is asked, and how long its answer is valid, unless the mesh is quiet. */
+/**
+ * How often a peer is asked about holding a copy of this site's log, and how long its answer is valid, unless the mesh
+ * keeps idle traffic low.
+ */
 const ASK_MS = 30_000
 const VALID_MS = 3 * ASK_MS
 
@@ -154,7 +157,10 @@ export class SiteCopyPlacement {
     return this.#agreement.mesh.state.peers[peer]?.sleep !== undefined
   }
 
-  /** Whether a peer of a quiet mesh has not restarted since it answered. */
+  /**
+   * Returns whether a peer's last answer still holds: the mesh keeps idle traffic low, and the peer has not restarted
+   * since it answered.
+   */
   #isSettled(peer: PeerId): boolean {
     const { incarnation } = this.#reachability(peer)
     return incarnation !== undefined && this.#answers.get(peer)?.incarnation === incarnation

@@ -31,7 +31,7 @@ type Selectable = Pick<
   'name' | 'member' | 'role' | 'leader' | 'level' | 'known' | 'offered' | 'status' | 'change' | 'transfer'
 >
 
-/** What this peer reports about itself as a candidate. */
+/** What this peer reports about itself to a leader that chooses voters. */
 export type Own = {
   readonly uplink: string
   readonly noVote: boolean
@@ -49,9 +49,12 @@ export type VoterPlaces = {
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
 
-/** How soon a leader plans after the mesh's peers or its own group's members have changed. */
+/** How soon a leader reconsiders its group's voters after the mesh's peers or its own group's members have changed. */
 const UPDATE_MS = 500
-/** How often a leader plans while nothing changes. The timeouts that the plan then waits for are ten seconds and more. */
+/**
+ * How often a leader plans its group's voters while nothing changes. The timeouts that the plan then waits for are ten
+ * seconds and more.
+ */
 const QUIET_MS = 2_000
 /**
  * How often a leader plans, and asks the candidates, while the group is settled (`#isSettled`). A change of voters then
@@ -150,7 +153,7 @@ class GroupSelection {
   /** The members that have announced their stop, with the times of the first and the latest announcement. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
-  /** The inputs and the time of the latest plan. */
+  /** The inputs and the time of the latest plan for the group's voters. */
   #planned:
     | {
         readonly members: unknown
@@ -364,7 +367,8 @@ class GroupSelection {
       const answer = isSelf ? this.candidate(this.#survey.pool()) : answers.get(peer)
       const member = answer?.member ?? memberIds.get(peer)
       if (member === undefined) continue
-      // A former witness is drained, not dropped: if a host has just died, the two voters that would be left have no majority.
+      // A former witness hands its vote over instead of being removed at once: if a host has just died, the two voters
+      // that would be left have no majority.
       const isOutsider = this.#knowledge.isOutsider(this.group.name, peer)
       if (isOutsider && !isVoter(configuration, member)) continue
       const isResting = this.#knowledge.isResting(this.group.name, peer)

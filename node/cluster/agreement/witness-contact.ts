@@ -13,10 +13,13 @@ import { askLogHolder } from './site-copy-placement.ts'
 const ASK_MS = 900
 /**
  * The time without an answer after which the witness is silent. It exceeds a round trip with two retransmissions. It is
- * no longer than arming takes, so no VM is armed before the first answer.
+ * no longer than it takes to arm a VM for automatic failover, so no VM is armed before the first answer.
  */
 const SILENT_MS = ARM_AFTER_MS
-/** A silent witness must answer for this long to count again, so that a flapping link arms no VM. */
+/**
+ * A silent witness must answer for this long to count again, so that a flapping link enables no VM's automatic
+ * failover.
+ */
 const STEADY_MS = 10_000
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }

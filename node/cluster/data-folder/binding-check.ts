@@ -23,18 +23,18 @@ import { type Binding, bindingIn, type Facts, type Position } from '../../../sto
 import { describeDamage } from '../../../storage/seal.ts'
 import type { Store } from '../../../storage/store.ts'
 
-/** The result of reading the mark file. */
+/** The result of reading the mark, the file outside the data folder that reveals a restored or copied folder. */
 export type FoundMark =
   | { readonly kind: 'none' }
   | { readonly kind: 'mark'; readonly mark: Position }
-  /** The file exists and is not a mark. */
+  /** The data folder's mark file exists, but its content is invalid. */
   | { readonly kind: 'damaged'; readonly why: string }
   /** The file or its folder cannot be read. */
   | { readonly kind: 'unusable'; readonly why: string }
 
 export type BindingResult =
   | { readonly kind: 'bound' }
-  /** The folder was never bound: it is new, or from a version without bindings. */
+  /** The data folder has no record that binds it to a machine: it is new, or from a release without such records. */
   | { readonly kind: 'first' }
   | { readonly kind: 'mismatch'; readonly why: string }
 
@@ -49,7 +49,7 @@ const FACTS = [
   ['folder', 'the folder with'],
 ] as const
 
-/** Checks the binding of an opened store, and that the disk has not damaged its records. */
+/** Checks that an opened store was not restored or copied, and that the disk has not damaged its records. */
 export function checkStore(
   store: Pick<Store, 'recovered' | 'damage'>,
   found: FoundMark,
@@ -72,7 +72,7 @@ function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Fact
   // A new folder is used even if the mark's location cannot be read. `godwit status` then shows the folder as unbound.
   if (binding === undefined)
     return mark && `it has no binding, and its mark has counter ${mark.counter}: it is older than its mark`
-  // An empty fact could not be read: it is ignored.
+  // A fact about the machine or file system is empty if it could not be read, and is then not compared.
   for (const [fact, what] of FACTS)
     if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
       return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
@@ -97,12 +97,16 @@ export const markIn = (found: FoundMark): Position | undefined =>
 const isFirstRaise = (binding: Binding, mark: Position | undefined): boolean =>
   binding.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
 
-/** Whether the mark must be written before the binding is raised again. */
+/**
+ * Returns whether the counter in the mark file lags the counter in the data folder, so that the mark must be written
+ * before the next increment.
+ */
 export const isMarkBehind = (mark: Position | undefined, { id, counter }: Position): boolean =>
   mark === undefined || mark.id !== id || mark.counter < counter
 
 /**
- * Whether folder and mark agree exactly. Then a folder on another machine was moved there, not restored from a backup.
+ * Returns whether the data folder and the mark file outside it have the same counter. Then a folder on another machine
+ * was moved there, not restored from a backup.
  */
 export const isAsNewAsMark = (binding: Binding | undefined, found: FoundMark): boolean =>
   binding !== undefined && markIn(found)?.id === binding.id && markIn(found)?.counter === binding.counter

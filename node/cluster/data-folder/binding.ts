@@ -37,7 +37,7 @@ export type BindingView = { readonly state: 'bound' | 'unbound' | 'mismatch'; re
 export class FolderBinding {
   /** Why the peer must not act on this folder; undefined when it may. */
   readonly mismatch: string | undefined
-  /** The folder had no binding before this start. */
+  /** Whether the data folder had no record that binds it to a machine before this start. */
   readonly isFirst: boolean
   /**
    * The peer's store. Each durable write schedules an increment of the binding's counter. On a mismatch all writes are
@@ -67,7 +67,10 @@ export class FolderBinding {
     }
   }
 
-  /** Raises the counter at startup, so that any copy of the folder from before the start is older than the mark. */
+  /**
+   * Raises the data folder's counter at startup, so that any earlier copy of the folder has a lower counter than the
+   * mark file outside it.
+   */
   start(done: () => void): void {
     this.#raise(() => done())
   }

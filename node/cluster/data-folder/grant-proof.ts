@@ -40,7 +40,8 @@ export function recordMismatch(
 export function whySiteUnproven({ self, site, mesh, state }: Records, epoch: Epoch): string | undefined {
   const generation = generationOf(state)
   if (generation === 0 || epoch[2] === generation) return undefined
-  // Hosts that joined after the state that the generation started from. They are not asked for their grants.
+  // The hosts that joined after the state from which the site's log was recovered. The recovery does not ask them for
+  // their grants.
   const unasked = peersOfSite(mesh, site).filter((peer) => state.hosts[peer] === undefined)
   const silent = [...silentIn(state), ...unasked].find((peer) => peer !== self)
   return silent === undefined ? whyHomeUnproven({ self, mesh }, epoch) : describeSilent(mesh, silent, 'site')

@@ -1,6 +1,6 @@
 /**
- * Stubs of the network interfaces that reach no peer, for a peer whose data folder has a binding mismatch. Another
- * process may run as the same peer, so this process must not even show its presence.
+ * Stubs of the network interfaces that reach no peer, for a peer whose data folder seems to be restored or copied (a
+ * binding mismatch). Another process may run as the same peer, so this process must not even show its presence.
  */
 import type { Broadcast } from '../../../protocols/broadcast.ts'
 import type { Clock } from '../../../protocols/clock.ts'

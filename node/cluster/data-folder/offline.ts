@@ -35,7 +35,10 @@ import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
 import { ifUndamaged } from '../raft/open-log.ts'
 import { type Replacement, replacement } from './replace.ts'
 
-/** The description of a new generation. The commands also print it as JSON, so its field names must not change. */
+/**
+ * The description of the new generation that the recovery of a Raft group starts. The commands also print it as JSON,
+ * so its field names must not change.
+ */
 export type Begun = {
   readonly group: string
   readonly generation: number
@@ -55,7 +58,10 @@ export type Begun = {
 
 export type Prepared = {
   readonly begun: Begun
-  /** The VMs in `claims` that need no confirmation: the folder is as new as its mark, so it was moved, not restored. */
+  /**
+   * The VMs in `claims` that need no confirmation: the data folder is as new as the mark file outside it, so it was
+   * moved, not restored.
+   */
   readonly confirmedByMark: readonly string[]
   /** Whether this recovery of the mesh makes this peer's limited site a trusted site. */
   readonly takesOver: boolean
@@ -179,7 +185,10 @@ function describeBegun({ generationName, index, lost, peer }: Begun, here: reado
 
 type PreparedReplacement = {
   readonly replacement: Replacement
-  /** Writes the folder and its mark, synced, and an entry in the journal. */
+  /**
+   * Carries out `peer replace`: durably updates the data folder and the mark file outside it, and adds an entry to the
+   * journal.
+   */
   replace(): Promise<Outcome<void>>
   close(): Promise<void>
 }
@@ -192,7 +201,8 @@ export function prepareReplacement(config: DataFolderPaths): Promise<Outcome<Pre
     const replace = async (): Promise<Outcome<void>> => {
       const written = await write(store, prepared.ops)
       if (!written.ok) return written
-      // The next start writes a missing mark. But it would refuse a damaged one, which therefore must be overwritten now.
+      // The next start writes the data folder's mark file if it is missing. But it would refuse a damaged one, which
+      // therefore must be overwritten now.
       const marked = await new Promise<Outcome<void>>((done) => outside.write(prepared.binding, done))
       if (!marked.ok && found.kind === 'damaged') return marked
       const { peer, incarnation, why, vms } = prepared.replacement

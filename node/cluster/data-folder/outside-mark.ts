@@ -41,7 +41,7 @@ async function writeMark(path: string, markDir: string, mark: Position, dataDir:
   await writeWhole(path, (file) => file.writeFile(text))
 }
 
-/** The keys of a mark from an older release, which has no checksum. */
+/** The JSON keys of a data folder's mark file from an older release, which has no checksum. */
 const KEYS_WITHOUT_SUM = ['format', 'id', 'incarnation', 'counter', 'folder', 'at']
 
 function readMark(path: string): FoundMark {

@@ -210,7 +210,8 @@ function firstLogAfter(
 ): { readonly owner: LogOwner; readonly first: Recovered } {
   // The group belongs to this peer's own site, or to a site of whose log this peer keeps a copy.
   const groupSite = group === MESH_GROUP ? '' : ((mesh && siteOfGroup(mesh, group)) ?? site)
-  // The new generation names the registered one that it replaces. Without that the mesh takes it for a rival.
+  // The new generation names the generation that it replaces, as the mesh's log has registered it. Otherwise the mesh
+  // would take it for a rival recovery of the same log.
   const registered = mesh?.generations?.[groupSite]?.generation ?? 0
   const generation = nextGeneration(Math.max(log.owner?.generation ?? 0, floor, registered), dice)
   const member = memberOf(peer, newIncarnation(dice))

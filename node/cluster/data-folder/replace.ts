@@ -102,7 +102,8 @@ export function replacement(
         atMs: wallMs,
         floors: { mesh: 0, site: 0 },
         moves: 'unknown',
-        // A damaged store may have lost a promise, so it does not count as the newest.
+        // A damaged store may have lost a promise not to run a VM, so it does not count as the newest copy of the data
+        // folder.
         newest: (store.damage ?? []).length === 0 && isAsNewAsMark(before, outside),
       }),
       {

@@ -116,8 +116,8 @@ export class UnconfirmedGrants {
   }
 
   /**
-   * Tracks the catching up, and confirms the grants that the logs prove. It is called whenever the groups' states may
-   * have changed.
+   * Tracks how far the logs have caught up after `peer replace`, and confirms the grants that the logs prove. It is
+   * called whenever the groups' states may have changed.
    */
   update(): void {
     if (this.#replaced === undefined) return
@@ -139,7 +139,7 @@ export class UnconfirmedGrants {
 
   /**
    * Marks the VMs that are moving as unconfirmed. It runs once, before the peer acts on any VM, so these moves include
-   * every offer that this host has forgotten.
+   * every offer of a VM to another host that this host has forgotten.
    */
   #addMoving(replaced: Replaced, done: () => void): void {
     const moving = this.#evidence.moving()

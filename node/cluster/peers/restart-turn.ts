@@ -83,7 +83,7 @@ export type Turn = {
   phase: 'waiting' | 'taking' | 'confirming' | 'restarting' | 'returning' | 'releasing' | 'over'
   /** Whether an earlier restart on this host has left its `draining` mark behind. */
   readonly isLeft: boolean
-  /** The deadline for waiting for this peer's turn. */
+  /** The deadline for waiting for this peer's turn to restart. */
   readonly endMs: number
   /** Whether an operator had drained the peer before the restart, so that it stays drained afterwards. */
   staysDrained: boolean | undefined
@@ -95,14 +95,17 @@ export type Turn = {
   wholeMs: number | undefined
   takeMs: number | undefined
   guests: ReadonlyMap<string, string>
-  /** When the operator's command began and ended. */
+  /** When the operator's restart command began and ended. */
   ranMs: { begin: number; end: number }
   commandFault: string
   isInterrupted: boolean
   said: string
 }
 
-/** The jitter before taking the turn, so that waiting peers do not all take it at once. It doubles with each collision. */
+/**
+ * The jitter before a peer takes its turn to restart, so that waiting peers do not all take it at once. It doubles with
+ * each collision.
+ */
 const SPREAD_MS = 2_000
 const SPREAD_MS_MAX = 32_000
 /**

@@ -42,14 +42,17 @@ export type UpdaterPorts = Omit<RestartPorts, 'run'> & {
  */
 const TURN_MS = 120_000
 const LOOK_MS = 2_000
-/** The pause after a step has failed. Without it the peer would order that step again at once. */
+/** The pause after a step of an upgrade has failed. Without it the peer would order that step again at once. */
 const RETRY_MS = 60_000
 /**
- * The most starts of the updater in one trial before it rolls back. A release may crash the whole machine, so that no
- * deadline ever passes.
+ * The most starts of the updater in one attempt to upgrade before it rolls back. A release may crash the whole machine,
+ * so that no deadline ever passes.
  */
 const STARTS_MAX = 5
-/** Crashes during a bake are counted, because systemd restarts the peer long before a deadline passes. */
+/**
+ * The limit on the peer's crashes while a new release is being observed (the bake). Crashes are counted because systemd
+ * restarts the peer long before a deadline passes.
+ */
 const CRASHES_MAX = 2
 
 const FORWARD: readonly Trial['phase'][] = ['switching', 'checking', 'baking']
@@ -73,7 +76,10 @@ export class Updater {
     this.#record = ports.host.read()
   }
 
-  /** Runs the trial until it is over or the host reboots. After a failure it must be run again. */
+  /**
+   * Runs the attempt to upgrade this host (the trial) until it is over or the host reboots. After a failure it must be
+   * run again.
+   */
   *run(): Routine {
     const { phase, starts = 0 } = this.#record.trial ?? {}
     if (phase !== undefined && FORWARD.includes(phase)) {
@@ -101,8 +107,8 @@ export class Updater {
   }
 
   /**
-   * Switches and checks this host during its turn. The turn ends before the bake, so that the site's next host can
-   * begin.
+   * Switches this host to the new release and checks it, during its turn to restart. The turn ends before the period of
+   * observation (the bake), so that the site's next host can begin.
    */
   *#tryInTurn(): Routine {
     const before = yield* snapshotOf(this.#ports)
@@ -263,8 +269,8 @@ export class Updater {
   }
 
   /**
-   * Updates the trial and tries to save it. A failed save is ignored, because a full disk must not block the rollback.
-   * An unsaved phase is repeated after an interruption.
+   * Updates the record of the upgrade in progress and tries to save it. A failed save is ignored, because a full disk
+   * must not block the rollback. An unsaved phase is repeated after an interruption.
    */
   *#goOn(changes: Partial<Trial>): Routine {
     this.#record = { ...this.#record, trial: { ...this.#trial, ...changes } }
@@ -272,8 +278,8 @@ export class Updater {
   }
 
   /**
-   * Saves the result of the trial, and retries while the disk is full, because a repeated trial would restart the peer
-   * again.
+   * Saves the result of an attempt to upgrade (a trial), and retries while the disk is full, because a repeated trial
+   * would restart the peer again.
    */
   *#end(result: Partial<UpgradeRecord>): Routine {
     const record = { ...this.#record, note: undefined, trial: undefined, ...result }

@@ -102,8 +102,8 @@ export class AppliedState<State, Command> {
   }
 
   /**
-   * Returns a snapshot, or undefined if the state is halted or too large. The log then stays uncompacted, which only
-   * slows down the next start.
+   * Returns a snapshot, or undefined if the state is too large or is halted by an unknown feature level. The log then
+   * stays uncompacted, which only slows down the next start.
    */
   captureIfItFits(): Snapshot | undefined {
     if (this.halted !== undefined) return undefined

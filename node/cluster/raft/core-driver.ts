@@ -42,7 +42,7 @@ export type GroupPorts = {
   send(message: Message): void
 }
 
-/** Effects that the group performs. */
+/** The Raft core's effects that are left to the `Group`: all except sending messages and writing the log. */
 export type HostEffect = Exclude<RaftEffect, { kind: 'send' | 'store' }>
 
 type Hooks = {
@@ -285,7 +285,7 @@ export class CoreDriver {
   }
 }
 
-/** Splits proposals so that each page fits into one message. */
+/** Splits proposals into batches that each fit into one message. */
 function pagesOf(proposals: readonly Proposal[]): Proposal[][] {
   const pages: Proposal[][] = []
   let room = 0

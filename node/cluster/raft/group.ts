@@ -335,7 +335,7 @@ export class Group<State, Command> {
     return this.#log.status()
   }
 
-  /** The log, for peers that follow it. */
+  /** Returns this peer's copy of the Raft log, to serve peers that follow the log. */
   held(): Pick<View, 'generation' | 'log' | 'snapshot'> & { readonly term: number } {
     const { log, snapshot, term, config } = this.#log.raft
     return { generation: config.generation, log, snapshot, term }

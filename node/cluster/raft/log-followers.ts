@@ -39,7 +39,7 @@ export type Knowledge = {
    * or in the group's site.
    */
   peers(group: string): (readonly [peer: PeerId, near: boolean])[]
-  /** Whether a peer is at another site of a quiet mesh, and alive. */
+  /** Whether a peer is alive and at another site, while the mesh keeps idle traffic between sites low. */
   isQuiet(peer: PeerId): boolean
   /** Whether a peer may read the group's log from this peer. */
   mayFollow(group: string, peer: PeerId): boolean
@@ -53,7 +53,7 @@ type Ports = { readonly clock: Clock; readonly transport: Transport }
 
 export type Followed = {
   readonly source: PeerId
-  /** How old the state may be. */
+  /** How old this peer's copy of the group's state may be. */
   readonly ageMs: number
   /** The group's leader has refused this peer its log, and no peer has served it since. */
   readonly isDismissed: boolean

@@ -12,9 +12,9 @@ import type { Tasks } from '../../base/tasks.ts'
 type Hooks = {
   send(message: Message): void
   stored(token: number): void
-  /** Called at each failed attempt. */
+  /** Called at each failed attempt to write the log. */
   failed(failure: Failure): void
-  /** Called at the first failed attempt, and at the first success after it. */
+  /** Called at the first failed attempt to write the log, and at the first success after it. */
   writabilityChanged(unwritable: Failure | undefined): void
   /** Called when the oldest write has taken STUCK_WRITE_MS, and then every STUCK_LOOK_MS until that write ends. */
   stuck(): void
@@ -25,11 +25,14 @@ export class LogWriter {
   readonly #hooks: Hooks
   /** The initial records of a new log that are not on disk yet. They are included in the log's first write. */
   #first: readonly Op[]
-  /** Held messages by the token of their write; a token is removed when its write is durable. */
+  /**
+   * The Raft messages that wait for a write of the log, by the token of that write. A token is removed when its write
+   * is durable.
+   */
   readonly #held = new Map<number, Message[]>()
   readonly #watch = newWatch()
   readonly #tasks: Tasks
-  /** Why the newest attempt failed; undefined after a success. */
+  /** Why the newest attempt to write the log failed; undefined after a success. */
   unwritable: Failure | undefined
 
   /** `tasks` are stopped together with the writer. */

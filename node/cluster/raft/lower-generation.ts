@@ -8,8 +8,8 @@
 import type { Message } from '../../../protocols/raft/messages.ts'
 
 /**
- * How long a lower generation must show a leader. It exceeds the delay of messages in flight, and the time that
- * followers take to notice a lost leader.
+ * How long a rival generation with a lower number must show a leader before this peer gives up its log for it. It
+ * exceeds the delay of messages in flight, and the time that followers take to notice a lost leader.
  */
 export const LED_MS = 5_000
 /** After a longer silence from the lower generation, the wait for LED_MS starts over. */

@@ -194,7 +194,7 @@ export function replay<State, Command>(
     throw new GodwitError({ code: 'FEATURE_UNKNOWN', level: applied.level, known: FEATURE_LEVEL })
 }
 
-/** Completes the state, and makes it the first snapshot of a new generation. */
+/** Repairs the state of a sole voter that has lost entries, and makes it the first snapshot of a new generation. */
 function mend<State, Command>(
   { peer, dice, mend: mended }: OpenTerms<State>,
   machine: Machine<State, Command>,

@@ -83,7 +83,7 @@ export class GroupTiming {
    */
   #led: { readonly peer: PeerId; readonly term: number; endedMs?: number } | undefined
   #least: Least | undefined
-  /** The timing that the core uses. */
+  /** The heartbeat interval and election timeout that the Raft core currently uses. */
   #current: Timing = DEFAULT_TIMING
 
   constructor(group: Timed, clock: Clock, failover: () => Failover | undefined = () => undefined) {
@@ -95,7 +95,7 @@ export class GroupTiming {
 
   sent(message: Message, isConnected: boolean): void {
     if (isHandover(message)) this.#led = undefined
-    // A heartbeat that waits for a connection says nothing about the link.
+    // A heartbeat that waits for a connection is not timed, because its delay says nothing about the link.
     if (message.kind !== 'MsgHeartbeat' || !isConnected) return
     const sentMs = this.#sentMs.get(message.to) ?? new Map<number, number>()
     sentMs.set(message.beat, this.#clock.nowMs())
@@ -123,8 +123,8 @@ export class GroupTiming {
   }
 
   disconnected(peer: PeerId): void {
-    // An election after a disconnect is not needless. That includes a leader that steps down because it has lost a
-    // follower.
+    // An election after a disconnect is justified, and so does not lengthen the election timeout. That includes a
+    // leader that steps down because it has lost a follower.
     if (this.#led?.peer === peer || this.#led?.peer === peerOf(this.#group.member)) this.#led = undefined
     for (const member of this.#sentMs.keys()) if (peerOf(member) === peer) this.#sentMs.delete(member)
   }
@@ -196,7 +196,7 @@ export class GroupTiming {
     this.#measuring ??= newMeasuring(nowMs)
     const voters = votersOf(this.#group.status().configuration)
     const followers = voters.filter((voter) => voter !== this.#group.member)
-    // Comparing the times keeps the proposal out of the Raft step that elects this leader.
+    // Comparing the times keeps the proposal of a new timing out of the Raft step that elects this leader.
     const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
     const hasPairs = (): boolean => this.#failover()?.hasPairs() === true
     if (isDefault && followers.length >= 2 && hasPairs())

@@ -11,7 +11,7 @@ import type { MachineFolder } from './machine-folder.ts'
 
 const EARLIER_LOG = 'earlier.log'
 
-/** The size limit of one part, which fits into an answer even after JSON escaping. */
+/** The size limit of one part of a guest's serial log, which fits into an answer even after JSON escaping. */
 const PART_BYTES_MAX = 64 * 1024
 /**
  * The number of bytes that identify a position in the log. They are usually unique, because guests print times and
@@ -72,7 +72,7 @@ async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialA
 const SERIAL_BYTES_MAX = 2 * 1024 * 1024
 
 /**
- * Builds a part, and the cursor after it, from the bytes that were read.
+ * Builds a part of a guest's serial log, and the cursor after it, from the bytes that were read.
  * @param readAt The offset of `read` in serial.log, which is negative in an older file.
  */
 function partOf(read: Buffer, skip: number, readAt: number, hasMore: boolean): LogPart {

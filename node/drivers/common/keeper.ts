@@ -16,8 +16,8 @@ import type { Reason } from '../../../protocols/causes.ts'
 
 const KEEPER = join(import.meta.dirname, 'keeper.sh')
 /**
- * The timeout of a keeper's start. It forks twice before it writes its process ids, which may take seconds on a small,
- * busy host.
+ * The timeout for starting a keeper, the parent process of a guest. It forks twice before it writes its process ids,
+ * which may take seconds on a small, busy host.
  */
 const KEEPER_MS = 15_000
 

@@ -125,8 +125,8 @@ function socketPath(folder: string, name: string): string {
 }
 
 /**
- * Returns the socket of the process that serves a base. The base's name, which begins with its image's, is shortened
- * for it.
+ * Returns the socket of the process that serves a disk's backing file (its base). The socket's name is the start of the
+ * base's name, which begins with its image's id.
  */
 export const baseSocket = (folder: string, name: string): string => socketPath(folder, name.slice(0, 16))
 
@@ -160,7 +160,10 @@ export async function newestEpoch(folder: MachineFolder): Promise<Epoch | undefi
   return ((await readRecord(folder)) ?? (await recordIn(folder.file('last.json'))))?.epoch
 }
 
-/** Writes the record of a guest that is about to start, synced, and the permit that its keeper needs. */
+/**
+ * Writes the record of a guest that is about to start, synced, and the permit file without which the keeper process
+ * does not start the guest.
+ */
 export async function writeRecord(
   folder: MachineFolder,
   record: MachineRecord,
@@ -180,7 +183,7 @@ export async function changeRecord(folder: MachineFolder, record: MachineRecord)
   await rename(changed, folder.file('machine.json'))
 }
 
-/** Writes the record and syncs it, which is required for each new epoch. */
+/** Writes a guest's machine.json and syncs it, which is required for each new epoch of the VM's ownership. */
 export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promise<void> =>
   writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
 
@@ -190,8 +193,8 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
   for (const name of ['cidata.iso', 'initrd', 'kernel']) await unlink(folder.file(name)).catch(() => {})
   const record = folder.file('machine.json')
   const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
-  // The folders are deleted only if the record belongs to this data folder. In a copied data folder it names the
-  // original's folders, where a guest may be running.
+  // The folders are deleted only if the guest's machine record belongs to this data folder. In a copied data folder it
+  // names the original's folders, where a guest may be running.
   if (confinement !== undefined && qmp === folder.qmp)
     for (const path of [confinement.sockets, confinement.lent])
       await rm(path, { recursive: true, force: true }).catch(() => {})

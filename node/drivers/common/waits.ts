@@ -79,7 +79,10 @@ export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   }
 }
 
-/** Serialises the starts of each VM. A merge changes the VM's disk files through the same queue (qemu/disks/merging/). */
+/**
+ * Serialises the starts of each VM. Merging a guest's writes into a base file changes the VM's disk files through the
+ * same queue (qemu/disks/merging/).
+ */
 export type Starts = <T>(vm: string, work: () => Promise<T>) => Promise<T>
 
 /** Like `turns`, but with a separate serial queue for each key. */

@@ -172,8 +172,8 @@ export class Container {
       await this.#setPaused(undefined)
       this.#isEnding = true
     })
-    // The order is retried, because a supervisor that an earlier process of this peer has started may not accept orders
-    // yet.
+    // The command to the container's supervisor is retried, because a supervisor that an earlier process of this peer
+    // has started may not accept commands yet.
     let isSent = false
     await waitFor(`the shutdown of ${this.#terms.record.name}`, graceMs, async () => {
       isSent ||= await this.#order('stop')
@@ -249,7 +249,7 @@ export class Container {
     const qmp = await this.#inTurn(async () => this.process.qmp)
     if (qmp === undefined && (await this.#hasEnded())) return undefined
     if (qmp === undefined) throw qemuFailure(name, 'its storage daemon does not answer')
-    // The capture itself releases what earlier captures have left.
+    // A disk capture itself cleans up what earlier captures have left in the storage daemon.
     this.#isReleased = true
     return {
       qmp,

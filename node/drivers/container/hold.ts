@@ -16,7 +16,10 @@ import type { Turn } from '../qemu/disks/captures/capture-turns.ts'
 import { meet } from '../qemu/hold.ts'
 import { freeze, freezerOf, isFrozen } from './groups.ts'
 
-/** The time after which the guard thaws the container even if the peer hangs. */
+/**
+ * The time after which a separate guard process thaws a container that was frozen for a snapshot, even if the peer
+ * hangs.
+ */
 const GUARD_S = 90
 const GUARD = `trap '' TERM; timeout -s KILL ${GUARD_S} cat; echo "$1" >"$2"`
 

@@ -126,8 +126,8 @@ function memberSteps(
     .map((path) => ({ path, source: `etc/${basename(path)}` }))
   const groups =
     terms.members.length === 1 ? terms.groups : { ...terms.groups, path: `${terms.groups.path}/${id}` }
-  // An idle container gets a program that always exists, because runc looks for the program even if it does not start
-  // it.
+  // A container that is only mounted for `vm cp` gets a program that always exists, because runc looks for the program
+  // even if it does not start it.
   const process = terms.isIdle ? { ...command, argv: ['/proc/self/exe'] } : command
   const isWhole = command.system && renamesFolders(machine.spec)
   const names = ofHost.filter(({ path }) => command.system && /^\/etc\/host(s|name)$/.test(path))

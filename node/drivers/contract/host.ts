@@ -103,7 +103,8 @@ export class Host {
   /** Waits until the guest has counted to `least`; returns its output. */
   async counted(vm: VmId, least: number): Promise<Heartbeat[]> {
     let said: Heartbeat[] = []
-    // Each read waits for its answer, so the number of reads is bounded: about 15 s, in real or virtual time.
+    // The wait for the guest's output is bounded by the number of reads, because each read waits for its answer. All
+    // reads take about 15 s of real or virtual time.
     for (let look = 0; look < 1_000; look++) {
       said = await this.said(vm)
       if (!this.has('counter') || said.some(({ kind, count }) => kind === 'count' && count >= least))

@@ -16,7 +16,7 @@ import { guardWith, type ReportBug } from '../../base/events/stream-guards.ts'
 
 export type Watcher = {
   readonly stream: GuestStream
-  /** The name that the other watchers see. */
+  /** The name that the other watchers of the guest's console see. */
   readonly name: string
   readonly mayType: boolean
   /** Whether this watcher takes the keyboard from the current typist when it joins. */
@@ -45,7 +45,7 @@ export class ConsoleHub {
   #wire: ConsoleWire | undefined
   #isClosed = false
 
-  /** @param onEmpty called when the last visitor has left, or the guest has ended */
+  /** @param onEmpty Called when the console's last watcher has left, or the guest has ended */
   constructor(port: GuestPort, vm: GuestVm, onEmpty: () => void, report: ReportBug) {
     this.#guard = guardWith(report, (failure) => this.#end(failure))
     this.#vm = vm

@@ -2,7 +2,10 @@
 import { CONSOLE_KEPT_BYTES } from '../../../protocols/limits.ts'
 
 export class Scrollback {
-  /** Twice as large as what is kept, so that bytes are moved once for each CONSOLE_KEPT_BYTES. */
+  /**
+   * The buffer is twice as large as the console output that is kept, so that its bytes are moved only once for every
+   * CONSOLE_KEPT_BYTES of output.
+   */
   readonly #buffer = Buffer.allocUnsafe(2 * CONSOLE_KEPT_BYTES)
   #used = 0
   /** Position of the first byte in the buffer. */

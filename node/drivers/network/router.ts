@@ -28,7 +28,7 @@ export type LocalCard = {
 export type HostPort = { readonly protocol: 'tcp' | 'udp'; readonly port: number }
 
 export type PublishedPort = HostPort & {
-  /** New connections are spread over these addresses. Without any they are refused. */
+  /** New connections to the published port are spread over these guest addresses. Without any they are refused. */
   readonly targets: readonly string[]
   readonly targetPort: number
 }
@@ -103,6 +103,6 @@ export type Routers = {
    * available without a router.
    */
   laptopKey(network: string): string
-  /** The routers that do not match their plans. */
+  /** Returns a fault for each router that does not match its wanted configuration. */
   faults(): readonly RouterFault[]
 }

@@ -38,7 +38,10 @@ export type OwnEnd = { readonly key: string; readonly port: number }
 /** A probe of a path. It is as large as a guest's packet of `bytes`, or as small as possible if `bytes` is 0. */
 export type Probe = { readonly path: TunnelPath; readonly sentMs: number; readonly bytes: number }
 export type GuestBytes = { readonly sentBytes: number; readonly receivedBytes: number }
-/** The direct path's IP bytes since the last reading, and the endpoint from which the other host's packets arrive. */
+/**
+ * The IP bytes of the direct WireGuard tunnel to a host since the last reading, and the endpoint from which the other
+ * host's packets arrive.
+ */
 export type Wire = { readonly bytes: number; readonly seen?: string | undefined }
 
 export type TunnelWatcher = {
@@ -48,7 +51,10 @@ export type TunnelWatcher = {
   /** Called when the other host's kernel has answered a probe, which works even while its peer is down. */
   echoed(peer: PeerId, probe: Probe): void
   probed(peer: PeerId, path: TunnelPath): void
-  /** Called with a packet of the mesh path, which must be passed to `deliver` on the host `peer`. */
+  /**
+   * Called with a tunnel packet that travels over the peers' own connection. It must be passed to `deliver` on the host
+   * `peer`.
+   */
   packet(peer: PeerId, data: Uint8Array): void
   /** Called when the last router has been detached. */
   left(): void

@@ -32,7 +32,7 @@ export type Verb = keyof typeof LIMITS_MS
 /** The most output that one call of the program may produce: a kilobyte for each of a thousand workloads. */
 export const OUTPUT_BYTES_MAX = 1024 ** 2
 
-/** The longest failure reason that is kept. A host's samples cannot carry a longer reason. */
+/** The longest failure reason that is kept. A host's load samples cannot carry a longer reason. */
 const REASON_LENGTH_MAX = 200
 
 /** Turns a program's text into one short line without control characters, because the text is shown on terminals. */

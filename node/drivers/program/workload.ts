@@ -57,7 +57,7 @@ export class Workload {
     return subjectOf(this.vm, specOf(this.note))
   }
 
-  /** Applies a report, and sends the event that follows from it. */
+  /** Applies the driver program's report about the workload's state, and sends the event that follows from it. */
   async see(report: Report, askedAtMs: number): Promise<void> {
     if (askedAtMs < this.#knownAtMs) return
     const { machine: before, report: last, vm } = this

@@ -1,6 +1,6 @@
 /**
  * Detects the firmware, CPU features and bridges that this host can offer to QEMU guests. Placement depends on them, so
- * each sample reads them again.
+ * each load sample of the host reads them again.
  */
 import { machine } from 'node:os'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'

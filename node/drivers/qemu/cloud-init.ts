@@ -12,7 +12,7 @@ import { networkConfig } from '../network/network-config.ts'
 const SECTOR = 2048
 /** Some readers reject discs shorter than 24 sectors, so the length is a multiple of this. */
 const PADDING = 32
-/** Sector numbers; the first 16 are reserved by the format. */
+/** The sector of each part of the ISO 9660 image. The format reserves the first 16 sectors. */
 const AT = { volume: 16, end: 17, pathsLittle: 18, pathsBig: 19, root: 20, files: 21 }
 
 type File = { readonly name: string; readonly content: Uint8Array }

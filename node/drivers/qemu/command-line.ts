@@ -31,7 +31,7 @@ const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree, 4: layoutFour, 5: 
  */
 const WATCHDOG = ['-device', 'i6300esb,id=watchdog,bus=pcie.0,addr=1e', '-action', 'watchdog=pause']
 
-/** A USB tablet for Windows, which has no driver for the layouts' pointer device. */
+/** A USB tablet for Windows, which has no driver for the pointer device that VMs usually get. */
 const TABLET = ['-device', INPUT_USB, '-device', 'usb-tablet,id=tablet,bus=input-usb.0']
 
 /**

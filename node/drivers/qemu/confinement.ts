@@ -305,7 +305,8 @@ async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
 
 /**
  * Returns the mounts through which QEMU sees its bases. A base that is served over NBD changes its socket and gets its
- * file later. For such a base, the lent folder is mounted in place of the folder of the bases.
+ * file later. For such a base, the folder with the hard links that the peer gives to QEMU is mounted in place of the
+ * folder of the bases.
  */
 async function baseViews(confinement: Confinement, { disks }: QemuMachine): Promise<Shown[]> {
   const views: Shown[] = []
@@ -341,7 +342,10 @@ function lentSocket(
     : { at, seen: at }
 }
 
-/** Gives a confined QEMU hard links to a served base's current socket and, once it exists, to the base's file. */
+/**
+ * Gives a confined QEMU hard links to the socket of the process that serves a disk's backing file and, once it exists,
+ * to that file.
+ */
 export async function lendBase(confinement: Confinement, disk: ServedDisk): Promise<void> {
   const links = [
     [disk.socket, lentSocket(confinement, disk).at, 0o660],
@@ -355,7 +359,10 @@ export async function lendBase(confinement: Confinement, disk: ServedDisk): Prom
   }
 }
 
-/** The way in which QEMU may use a lent file. With `to keep`, QEMU may write the file and open it again later. */
+/**
+ * The way in which QEMU may use a file to which the peer gives it access while it runs. With `to keep`, QEMU may write
+ * the file and open it again later.
+ */
 export type Lending = 'to read' | 'to keep'
 
 /** Lets QEMU open a file, by default for writing, under the path that `open` gets. */

@@ -122,8 +122,8 @@ async function platformOfArm64(driver: Accelerator): Promise<Platform> {
 }
 
 /**
- * Limits a guest's physical address bits to the host's. Before layout 3 a guest reports 40 bits even on a host with 39,
- * but it cannot be using more than the host has.
+ * Limits a guest's physical address bits to the host's. Before version 3 of the virtual hardware layout, a guest
+ * reports 40 bits even on a host with 39, but it cannot be using more than the host has.
  */
 export function withReachableBits(
   engine: Required<Omit<Engine, 'cards'>>,

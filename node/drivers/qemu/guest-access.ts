@@ -57,7 +57,7 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
   }
   /**
    * Waits for a start in progress, then returns the machine folder. A starting guest has a record but no sockets yet,
-   * so it would seem to lack the device.
+   * so it would seem to lack a console, screen or agent.
    */
   const started = (vm: GuestVm): Promise<MachineFolder> =>
     hypervisor.guestOf(vm.id).then(() => folderOf(vm.id))

@@ -16,7 +16,10 @@ import { poll, POLL_MS, turns, waitFor } from '../common/waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
-/** The most consecutive checks that are skipped while QMP is connected and neither a fence nor the owner needs a check. */
+/**
+ * The most consecutive checks of the QEMU process that are skipped while QMP is connected, and neither a fence nor the
+ * owner's callbacks need a check.
+ */
 const SKIPPED_CHECKS_MAX = 9
 /**
  * The time to wait for a guest's exit status. The keeper writes it right after the guest has ended, but a killed keeper
@@ -60,7 +63,7 @@ export class GuestProcess {
   readonly #owner: Owner
   #qmp: Qmp | undefined
   #closed = false
-  /** Ends the pause between two checks early. */
+  /** Ends the pause between two checks of the QEMU process early. */
   #pause = new AbortController()
   #engine: Required<Omit<Engine, 'cards'>> | undefined
   #learning: Promise<void> | undefined
@@ -143,8 +146,8 @@ export class GuestProcess {
     const { guest } = this.#processes
     await signalProcess(guest, 'SIGKILL')
     await waitFor(`the end of ${this.#record.name}`, KILL_MS, async () => !(await isAlive(guest)))
-    // The watch is woken explicitly, because a guest that was found frozen has no QMP connection whose closing would
-    // wake it.
+    // The loop that watches the process is woken explicitly, because a guest that was found frozen has no QMP
+    // connection whose closing would wake it.
     this.#pause.abort()
   }
 

@@ -38,8 +38,8 @@ export function openGuestTransfer(
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
         const arch = archOfMachine(hypervisor.engineOf(vm)?.machine)
-        // The sampling is not awaited, so that the encoder opens in parallel. The encoder then reports a failure to
-        // read the pages.
+        // The sampling of the guest's memory pages is not awaited, so that the encoder opens in parallel. The encoder
+        // then reports a failure to read the pages.
         const pages = sampleMemory(access.qmp, memoryBytes, arch)
         pages.catch(() => {})
         if (whenListed !== undefined) await new Promise<void>(whenListed)
@@ -58,8 +58,8 @@ export function openGuestTransfer(
             { m, vm: machine.vm, peer, images, bytesPerSecond },
             incoming,
           )
-          // The stream stays open until the guest is woken, because the source may ask again whether everything has
-          // arrived.
+          // The migration stream stays open until this host has taken over the moved guest, because the source may ask
+          // again whether everything has arrived.
           void guest.woken.then(() => expected.close())
           void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
           return incoming.direct

@@ -211,7 +211,8 @@ export class Guest {
     const { cgroup, name } = this.record
     this.#isInSnapshot = true
     try {
-      // The queue lets earlier commands finish first. A later command aborts the hold.
+      // The queue lets earlier commands finish first. A later command aborts the snapshot's freeze or pause of the
+      // guest.
       const qmp = await this.#inTurn(() => this.process.connected())
       return await hold(
         { name, qmp, agent: this.agent, cgroup, order: this.#holdOrder(), inTurn: this.#inTurn },
@@ -304,8 +305,8 @@ export class Guest {
   }
 
   /**
-   * Cleans up any move, wake, capture, hold or agent command that was in progress when the peer last stopped. If QEMU
-   * does not answer, the cleanup runs once it does.
+   * Cleans up any move, resume after a move, disk capture, pause for a snapshot or agent command that was in progress
+   * when the peer last stopped. If QEMU does not answer, the cleanup runs once it does.
    */
   async release(): Promise<void> {
     const qmp = this.process.fence.isFrozen ? undefined : this.#qmp
@@ -350,7 +351,8 @@ export class Guest {
     this.#isStateUnread = state === undefined
     if (state === undefined) return this.#state
     if (!this.#isLeaving || state.state !== 'held') return state
-    // A leaving guest is not reported as held, because it belongs to the source until the transfer has ended.
+    // A guest that is still being sent to another host is not reported as `held` (paused for the handover), because it
+    // belongs to the source until the transfer has ended.
     return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
   }
 
@@ -443,8 +445,8 @@ export class Guest {
     // A failed write of the record is ignored, so that the guest runs even on a full disk. The next command that pauses
     // the guest repeats the write first.
     await this.#change(ORDINARY).catch(() => {})
-    // The announcement and the restoring of the bitmaps run in the background. Without the bitmaps, the next capture
-    // only has to read more.
+    // The guest's announcement on the network and the restoring of its dirty bitmaps run in the background. Without the
+    // bitmaps, the next capture only has to read more.
     announce(qmp, this.agent)
     if (this.#user === undefined) void restoreBitmaps(qmp).catch(() => {})
   }
@@ -554,7 +556,8 @@ export class Guest {
   }
 
   async #switchToFiles(): Promise<void> {
-    // A held guest is skipped, because its disks are inactive or are still being written by the move.
+    // A guest that is paused for the handover of a move is skipped, because its disks are inactive or are still being
+    // written by the move.
     if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving && !this.#isInSnapshot)
       await this.#served.switch(this.#qmp)
   }

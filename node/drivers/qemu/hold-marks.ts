@@ -16,14 +16,14 @@ import { cancelMigration } from './transfer/migration.ts'
 export type Mark = 'frozen' | 'stopped'
 
 /**
- * Identifies a guest's marker files. A `token` of the guest's process id and a space matches every hold of that guest.
- * A random suffix restricts the token to one hold.
+ * Identifies the marker files of a hold, in which a snapshot freezes or pauses a guest. A `token` of the guest's
+ * process id and a space matches every hold of that guest. A random suffix restricts the token to one hold.
  */
 export type Marks = { readonly folder: string; readonly token: string }
 
 /**
- * The arguments of the guard. `isLeaving` means that it guards a migration, which would outlive the peer and finally
- * pause the guest.
+ * The arguments of the guard, the process that resumes a guest if its peer dies. `isLeaving` means that it guards a
+ * migration, which would outlive the peer and finally pause the guest.
  */
 export type Order = Marks & {
   readonly pid: number

@@ -34,8 +34,8 @@ import { unlessAborted, within } from '../common/waits.ts'
  */
 const MEET_MS = 20_000
 /**
- * The seconds after which the guard thaws the guest of a hung peer. They include the minute that the agent gets to
- * freeze.
+ * The seconds after which the guard process (hold-guard.ts) thaws the guest of a hung peer. They include the minute
+ * that the agent gets to freeze.
  */
 const GUARD_S = 90
 
@@ -128,7 +128,8 @@ async function whileFrozen(agent: Agent, order: Order, fix: () => Promise<void>)
   try {
     await fix()
   } finally {
-    // A positive count proves that the file systems were still frozen. If the thaw fails, the guard keeps retrying.
+    // A positive count of thawed file systems proves that they were still frozen. If the thaw fails, the guard process
+    // (hold-guard.ts) keeps retrying.
     const count = await thaw(agent, order).catch((error: unknown) => {
       whyNotFrozen ??= describeFailure(failureOf(error))
       return 0
@@ -153,7 +154,10 @@ export const hasAgent = async (qmp: Qmp): Promise<boolean> =>
 const isUndone = async (order: Order): Promise<boolean> =>
   !(await isMarked(order, 'frozen')) && !(await isMarked(order, 'stopped'))
 
-/** Starts the guard process, and resolves with its pipe once stopping the peer's service can no longer kill the guard. */
+/**
+ * Starts the guard process, which resumes the guest if this peer dies. Resolves with its pipe once stopping the peer's
+ * service can no longer kill the guard.
+ */
 export async function startGuard(
   order: Order,
   { cgroup, name }: Pick<HeldGuest, 'cgroup' | 'name'>,

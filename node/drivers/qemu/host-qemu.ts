@@ -18,14 +18,17 @@ import { idle } from '../common/waits.ts'
 import { installedArchs, mainArch, SYSTEMS } from './architectures.ts'
 import type { Arch } from '../../vm/hardware.ts'
 
-/** The pause between two probes doubles from `min` to `max`. */
+/** The pause between two probes for a working accelerator doubles from `min` to `max`. */
 const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
 /**
  * After this many probes without KVM, a guest's start does not wait for another probe. Each probe takes a second on a
  * host whose /dev/kvm cannot run guests.
  */
 const STARTS_WAIT_FOR = 3
-/** The time that a starting peer waits for the probe results, so that it does not answer the first move without them. */
+/**
+ * The time that a starting peer waits for the results of probing KVM and QEMU, so that it does not answer the first
+ * move without them.
+ */
 const OPENING_MS = 3_000
 /** How soon QEMU is asked again after it has failed to answer. */
 const ASK_AGAIN_MS = 10_000
@@ -33,7 +36,7 @@ const ASK_AGAIN_MS = 10_000
 export type HostQemuOptions = {
   /** The accelerator to use. 'auto' probes the host, and any other value is used without a test. */
   readonly accelerator: 'auto' | Probed['accelerator']
-  /** The file that caches the result of a successful probe. */
+  /** The file that caches the result of a successful KVM probe. */
   readonly cache: string
   /** Receives a message when the probe's result changes, such as the reason why KVM cannot be used. */
   readonly note: (text: string) => void
@@ -93,7 +96,10 @@ export class HostQemu {
     await Promise.race([known, idle(OPENING_MS)])
   }
 
-  /** Returns the probe for the check of a start, or undefined while the first probe runs. It waits for a new probe only if the last one has failed. */
+  /**
+   * Returns the result of the accelerator probe for checking whether a guest could start, or undefined while the first
+   * probe runs. It waits for a new probe only if the last one has failed.
+   */
   async forCheck(): Promise<Probed | undefined> {
     if (this.isAutomatic && this.accelerator === 'none') await this.#probe()
     return this.#probed
@@ -167,7 +173,8 @@ export class HostQemu {
 function beginReading(accelerator: Accelerator, arch: Arch, of: string): Reading {
   const done = platformOf(accelerator, arch).then(
     (platform) => void (begun.result = platform),
-    // The error is dropped, because the start of a guest fails in the same way and reports it.
+    // An error from querying QEMU's capabilities is dropped, because the start of a guest fails in the same way and
+    // reports it.
     () => void (begun.result = 'failed'),
   )
   // io_uring is probed in advance. The first start may be a failover, which should not wait for that probe.

@@ -79,8 +79,8 @@ function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs)
 
     async replace(slot, path, base) {
       const nodes = (await nodesOf(qmp)).map((each) => each['node-name'])
-      // A disk whose base is still served cannot be replaced, because disks/files/served-disks.ts would put the old
-      // base under the new disk.
+      // A disk that still reads its base from an NBD socket cannot be replaced, because disks/files/served-disks.ts
+      // would put the old base under the new disk.
       if (nodes.includes(`disk${slot}-served`))
         throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
       const id = driveOf(plugs, slot)

@@ -439,7 +439,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
     }
     close()
     while (this.#busy.size > 0) await sleep(POLL_MS)
-    // The guests are closed again, because a start that was in progress may have added its guest meanwhile.
+    // The watching of all guests is stopped a second time, because a start that was in progress may have added its
+    // guest meanwhile.
     close()
     await probed
   }
@@ -450,7 +451,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
     this.#running.set(vm, guest)
     void guest.ended.then(async () => {
       if (this.#closed) return
-      // The record is read at the time of the exit, because a held guest gets a newer epoch when it is woken.
+      // The machine record is read at the time of the exit, because a guest's ownership epoch rises when it is resumed
+      // after a move.
       await this.#reportExit(guest.folder, guest.record).catch((error: unknown) =>
         this.#note(`${name}: ${(error as Error).message}`),
       )

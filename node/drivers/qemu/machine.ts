@@ -29,7 +29,7 @@ export type DiskFile = FileAccess & {
   readonly under?: readonly OpenedFile[]
 }
 
-/** The socket and base of a disk whose base is still served, with the disk's index in its VM. */
+/** The socket and base of a disk that reads its incomplete base over NBD, with the disk's index in its VM. */
 export type ServedDisk = NonNullable<DiskFile['served']> & { readonly index: number }
 
 export type Accelerator = 'kvm' | 'tcg'

@@ -22,8 +22,8 @@ const FOOTER_BYTES = 512
 const HEAD_BYTES = 16
 const PART_RECORDS = 1_024
 /**
- * The largest total size of an image's parts, which hold a byte for each page and the state of the devices. It is
- * enough for a guest with 1 TiB.
+ * The largest total size of a memory image's metadata sections (its parts), which hold a byte for each page and the
+ * state of the devices. It is enough for a guest with 1 TiB.
  */
 const PARTS_BYTES_MAX = 512 * 1024 ** 2
 

@@ -77,6 +77,7 @@ function nextStatus(context: string, last: StatusAnswer | undefined): StatusQues
   if (context.startsWith(contextOf(''))) return WHOLE_SPAN
   const [first] = last?.runs ?? []
   if (first === undefined || first.length !== last?.question.bytes) return SMALL_SPAN
-  // A run of data gets no long request, because it may alternate between the overlay and the base at each block.
+  // A run of data is not followed by a long block status request, because the run may alternate between the overlay and
+  // the base at each block.
   return context === ALLOCATION && (first.flags & STATE_ZERO) === 0 ? SMALL_SPAN : LONG_RUN
 }

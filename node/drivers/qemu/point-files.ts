@@ -17,7 +17,10 @@ import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
 import { Guestfish, quoted } from './guestfish.ts'
 import { answer } from '../common/waits.ts'
 
-/** The most concurrent readers. Each reader runs a libguestfs VM with MEMORY_MIB, in addition to this host's guests. */
+/**
+ * The most concurrent readers of files in recovery points. Each reader runs a libguestfs VM with MEMORY_MIB, in
+ * addition to this host's guests.
+ */
 const AT_ONCE_MAX = 2
 const MEMORY_MIB = 768
 /** The number of directory entries whose details are requested at once. */

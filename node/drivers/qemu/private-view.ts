@@ -7,8 +7,8 @@ import { lstat, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
 /**
- * The most files that are exposed from a private folder on PATH. Such a folder usually has only a few wrapper scripts,
- * and each file costs a mount.
+ * The most files that a confined QEMU is shown from a folder on PATH that its user may not enter. Such a folder usually
+ * has only a few wrapper scripts, and each file costs a mount.
  */
 const PROGRAMS_MAX = 32
 

@@ -23,8 +23,8 @@ export type Probed = {
 }
 
 /**
- * The time that the test guest gets to write its byte under TCG. That takes 0.1 s on an idle host, and has taken 2.4 s
- * on a booting host.
+ * The time that the test guest gets to write a byte to its serial port under TCG. That takes 0.1 s on an idle host, and
+ * has taken 2.4 s on a booting host.
  */
 const TCG_MS = 20_000
 /**

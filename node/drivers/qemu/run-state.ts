@@ -33,7 +33,7 @@ const REASONS: Readonly<Record<string, PauseReason>> = {
   'internal-error': 'crashed',
 }
 
-/** The states in which a guest that has arrived waits to be woken. */
+/** QEMU's run states in which a guest that has arrived by a live move waits to be resumed. */
 const WAITING = new Set(['inmigrate', 'paused', 'prelaunch'])
 
 type Recorded = Pick<MachineRecord, 'arrival' | 'paused' | 'isTakenBack'>
@@ -46,7 +46,7 @@ export function stateFrom(status: string, { arrival, paused, isTakenBack }: Reco
   if (status === 'running') return RUNNING
   if (arrival !== undefined && (arrival.isWaking !== true || WAITING.has(status)))
     return { state: 'held', arrived: arrival.m }
-  // A guest that has been sent is held, because another host has its memory too.
+  // A guest whose migration has completed stays paused in the state `held`, because another host has its memory too.
   if (status === 'postmigrate' && isTakenBack !== true) return { state: 'held', ...(paused && { paused }) }
   // The downtime of a live move counts as running, because the guest will resume on one of the two hosts.
   if (status === 'finish-migrate' && paused === undefined) return RUNNING

@@ -34,7 +34,7 @@ import { unlessAborted, within } from '../common/waits.ts'
 import type { OnProgress } from '../common/work.ts'
 import { writeAt } from '../../../storage/files/system/full-writes.ts'
 
-/** A save or load fails when no byte has passed to or from QEMU for this long. */
+/** Saving or loading a guest's memory fails when no byte has passed to or from QEMU for this long. */
 const STALL_MS = 30_000
 /** The disk space that must stay free in addition to the saved memory, so that no guest is paused for a full disk. */
 const SPARE_BYTES = 256 * 1024 ** 2
@@ -159,7 +159,10 @@ async function forgetMemory(folder: MachineFolder): Promise<void> {
   await syncFolder(folder.path)
 }
 
-/** Lets a guest that waits for its memory go on. After a failure its process has ended, and the next start boots. */
+/**
+ * Loads a snapshot's memory into a waiting QEMU, and resumes the guest. After a failure its process has ended, and the
+ * next start boots.
+ */
 export async function resumeGuest(
   guest: Guest,
   stores: Stores,

@@ -21,7 +21,10 @@ const STORE = { at: 72, sizeAt: 88, first: 100, guid: '782cf3aa7b949a43a1802e144
 const HEADER = { bytes: 60, magic: 0x55aa, state: 2, attributes: 4, nameBytes: 36, dataBytes: 40, vendor: 44 }
 /** The states in which a variable is valid. A variable that is being replaced counts until its successor is complete. */
 const STATE = { added: 0x3f, beingReplaced: 0x3e }
-/** The attributes of the marker variable: non-volatile, and hidden from the operating system. */
+/**
+ * The attributes of the UEFI variable that records that Godwit has turned Secure Boot on: non-volatile, and hidden from
+ * the operating system.
+ */
 const MARK_ATTRIBUTES = 3
 const ERASED = 0xff
 /** The header size of an EFI_SIGNATURE_LIST, and the GUIDs of its type (X.509) and owner (Microsoft). */
@@ -137,7 +140,7 @@ function mark(): Variable {
   bytes.writeUInt32LE(MARK_ATTRIBUTES, HEADER.attributes)
   bytes.writeUInt32LE(name.length, HEADER.nameBytes)
   bytes.writeUInt32LE(1, HEADER.dataBytes)
-  // The 16 letters of the marker's name serve as its vendor GUID.
+  // The 16 letters of the name of Godwit's own UEFI variable serve as its vendor GUID.
   bytes.write(MARK, HEADER.vendor)
   name.copy(bytes, HEADER.bytes)
   return { name: MARK, bytes }

@@ -52,7 +52,7 @@ export async function shutDown(
     if (now >= askAt) {
       askAt = now + waitMs
       waitMs = Math.min(waitMs * 2, PRESS_MS.max)
-      // The request fails if the guest ends at this moment. The loop's condition notices that.
+      // The shutdown request fails if the guest ends at this moment. The loop's condition notices that.
       await ask().catch(() => {})
     }
     await sleep(POLL_MS)

@@ -11,14 +11,17 @@ export type Noun = (typeof NOUNS)[number]
 export type Names = Readonly<Record<Noun, readonly string[]>>
 
 const REFRESH_MS = 5_000
-/** The delay of an extra early refresh. It serves a new mesh, whose first names appear shortly after the peer is ready. */
+/**
+ * The delay of an extra early refresh of names.json. It serves a new mesh, whose first names appear shortly after the
+ * peer is ready.
+ */
 const SOON_MS = 1_000
 const NAMES_MAX = 2_000
 const FILE_BYTES_MAX = 2 * 1024 * 1024
 
 export const namesFile = (dataDir: string): string => join(dataDir, 'names.json')
 
-/** Updates the file until `stop`. Failed writes are ignored: only completion depends on them. */
+/** Updates names.json until `stop`. Failed writes are ignored, because only shell completion depends on them. */
 export function keepNames(peer: Pick<Peer, 'names'>, dataDir: string): { stop(): void } {
   let written = ''
   const refresh = (): void =>

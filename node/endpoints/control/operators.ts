@@ -30,7 +30,7 @@ import type { ControlServer } from './server.ts'
 type Serving = {
   readonly peer: Pick<Peer, 'ask' | 'operators'>
   readonly control: Pick<ControlServer, 'adopt' | 'isStream'>
-  /** Returns the peer's private key. It is called when the port opens. */
+  /** Returns the peer's private key. It is called when the port for remote operators opens. */
   readonly privateKey: () => Uint8Array
   readonly listen: readonly string[]
   readonly log: Log
@@ -38,7 +38,7 @@ type Serving = {
   readonly lookMs?: number
 }
 
-/** How soon the port opens after a token was made, and a removed operator is disconnected. */
+/** How soon the port for remote operators opens after a token was made, and a removed operator is disconnected. */
 const LOOK_MS = 1_000
 const LOGIN_BYTES_MAX = 4 * 1024
 /** The most concurrent file transfers of all operators together. */

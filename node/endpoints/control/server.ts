@@ -66,8 +66,8 @@ type Serving = {
 type Client = { readonly socket: Socket; waiting: number; idleSinceMs: number }
 
 /**
- * The open connections. A stream does not count as a client, so it never keeps a client out and is never closed to
- * admit one.
+ * The open connections. A stream to a guest, such as a console, does not count as a client, so it never keeps a client
+ * out and is never closed to admit one.
  */
 type Connections = {
   readonly clients: Map<Socket, Client>

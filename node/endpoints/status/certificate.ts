@@ -10,7 +10,7 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 export type CertificateFiles = {
   readonly certFile: string
   readonly keyFile: string
-  /** The interval between two checks of the files. */
+  /** The interval between two checks of the certificate and key files. */
   readonly lookMs?: number
 }
 export type Pair = { readonly cert: string; readonly key: string }
@@ -23,7 +23,10 @@ type Ports = {
   readonly problem: (text: string) => void
 }
 
-/** The default interval between checks, and so the delay until a renewal is used. A check costs two `stat` calls. */
+/**
+ * The default interval between checks of the certificate files, and so the delay until a renewed certificate is used. A
+ * check costs two `stat` calls.
+ */
 const LOOK_MS = 5_000
 /** The largest PEM file that is accepted. A certificate with its chain has a few KiB. */
 const FILE_BYTES_MAX = 1024 * 1024

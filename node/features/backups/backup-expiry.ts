@@ -37,7 +37,10 @@ export function nextMs(
   return near.find((ms) => ms >= fromMs && minutesTo(ms) === 0) ?? plainMs
 }
 
-/** Returns the latest scheduled backup. It goes by `runMs`, so a wrong wall clock does not affect the order. */
+/**
+ * Returns the latest scheduled backup. It goes by `runMs`, the schedule's own elapsed time, so a wrong wall clock does
+ * not affect the order.
+ */
 export const lastScheduled = (backups: readonly Backup[]): Backup | undefined =>
   backups
     .filter(({ schedule }) => schedule !== undefined)

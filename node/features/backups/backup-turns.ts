@@ -78,7 +78,10 @@ const TURNS_MAX = 10_000
 const AT_ONCE = 2
 /** The most repositories that are written at once, since each needs a process. Hung repositories do not count. */
 const PLACES_AT_ONCE = 4
-/** How late a host's poll may arrive, as over a slow link, before its backup loses its position in the queue. */
+/**
+ * How late the repeated backup request of a VM's host may arrive, as over a slow link, before its backup loses its
+ * position in the queue.
+ */
 const LATE_MS = 10_000
 
 export const msOf = (span: string): number => parseSpan(span)?.ms ?? Infinity
@@ -123,7 +126,10 @@ export class BackupTurns {
     return this.#asking.values().find(({ failure }) => failure)?.failure
   }
 
-  /** Takes all backup rules of this host's VMs, and returns the rules whose writer is due to be polled. */
+  /**
+   * Takes all backup rules of this host's VMs, and returns the rules for which it is time to poll the peer that writes
+   * the backups.
+   */
   toAsk(all: readonly Wanted[]): (Wanted & { readonly answered: Done<Answer> })[] {
     const nowMs = this.#clock.nowMs()
     const byKey = new Map(all.map((each) => [`${each.vm} ${each.rule.via} ${each.rule.to}`, each]))
@@ -151,7 +157,7 @@ export class BackupTurns {
     asking.failure = outcome.ok ? undefined : outcome.failure
     if (outcome.ok)
       Object.assign(asking, { whys: outcome.value.isPending ? before : outcome.value, heardMs: nowMs })
-    // A writer that has left the mesh is reported at once, without waiting for SILENT_MS.
+    // If the peer that writes the backups has left the mesh, that is reported at once, without waiting for SILENT_MS.
     else if (outcome.failure.code === 'NOT_FOUND' || nowMs - asking.heardMs >= Math.min(SILENT_MS, everyMs))
       asking.whys = {
         ...before,
@@ -183,8 +189,8 @@ export class BackupTurns {
   }
 
   /**
-   * Handles a host's poll. Queues a run for the VM if its repository is due for a check, and returns the failures of
-   * earlier runs.
+   * Handles the periodic backup request of a VM's host. Queues a backup run for the VM if its repository is due for a
+   * check, and returns the failures of earlier runs.
    */
   request(vm: VmId, rule: BackupRule): Answer {
     const { drill, every, to } = rule
@@ -210,7 +216,7 @@ export class BackupTurns {
   }
 
   isFailing(): boolean {
-    // The entry of a removed rule stays in the map, so entries that no host polls any more are ignored.
+    // The state of a removed backup rule stays in memory, so rules that no host asks about any more are ignored.
     const askedSinceMs = this.#clock.nowMs() - ASK_MS - LATE_MS
     return this.#turns
       .entries()
@@ -235,7 +241,7 @@ export class BackupTurns {
   }
 
   /**
-   * Records the end of a run, and schedules the next run or a retry.
+   * Records the end of a scheduled backup run, and schedules the next run or a retry.
    * @param outcome On success, the time until the next backup or drill is due.
    */
   end({ rule, turn, vm }: DueTurn, outcome: Outcome<number>): void {

@@ -24,7 +24,10 @@ import { repositoryAt } from './repository.ts'
 import { demandProof } from '../points/proofs.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** How long the point of a backup stays on the VM's host if another peer writes the backup, and may still be downloading the point. */
+/**
+ * How long the recovery point of a backup stays on the VM's host if another peer writes the backup, and may still be
+ * downloading the point.
+ */
 const POINT_KEEP_MS = 6 * 3_600_000
 /**
  * The timeout for a capture on another host. It matters only if the request is lost, because the host itself aborts a

@@ -23,7 +23,7 @@ import type { Context, Handlers } from './context.ts'
 
 /** The time that a drill's guest gets to boot, recover its file systems and database, and pass its check. */
 const CHECK_MS = 10 * 60_000
-/** The time for which a guest without a check must keep running to pass the drill. */
+/** The time for which a guest without a configured check must keep running to pass the restore drill. */
 const RUN_MS = 20_000
 const AGAIN_MS = 2_000
 /** How long a drill waits for the deletion of its VMs. The site may have to regain disk space or a majority first. */

@@ -28,8 +28,8 @@ import { findBackup } from './selection.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * How long this peer keeps the point that it has read from a backup. In that time the operator confirms the restore,
- * and the VM's host downloads the point.
+ * How long this peer keeps the recovery point that it has read from a backup. In that time the operator confirms the
+ * restore, and the VM's host downloads the point.
  */
 const POINT_KEEP_MS = 86_400_000
 /** An epoch that is older than every epoch that a VM gets. */
@@ -113,8 +113,8 @@ function leftAlone(context: Context, vm: FoundVm): JobResult {
 }
 
 /**
- * Converts a twin's recovery point into the oldest point of `vm`. Saved memory is dropped, because it is valid only for
- * the VM id under which it ran.
+ * Converts the recovery point of a twin (the same machine under another VM id) into the oldest point of `vm`. Saved
+ * memory is dropped, because it is valid only for the VM id under which it ran.
  */
 function pointFor(context: Context, point: Point, vm: VmId): Point {
   if (point.vm === vm) return point

@@ -74,7 +74,7 @@ function* reviveHere(context: Context, job: Job, point: Point, start: boolean): 
   }
 }
 
-/** The spec of the point, without its references to VMs, sites and peers that do not exist here. */
+/** Returns the VM spec in a recovery point, without its references to VMs, sites and peers that do not exist here. */
 export function specHere(context: Context, point: Point): ReturnType<typeof revivedSpec> {
   const before = specOf(point)
   return revivedSpec(point.vm, before, {

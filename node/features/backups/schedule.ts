@@ -42,7 +42,7 @@ const DRILL_LOOK_MS = 60_000
 export const BACKUP_REQUESTS: Loop<Context> = {
   name: 'backup-requests',
   on: 'every-peer',
-  // After the last rule is removed, `isAsking` causes one more pass, which clears that rule's faults.
+  // After the last backup rule is removed, `isAsking` causes one more pass, which clears that rule's faults.
   due: (context) => context.backupTurns.isAsking || rulesHere(context).length > 0,
   delayMs: TICK_MS,
   *run(context) {
@@ -64,7 +64,8 @@ const rulesHere = ({ points, vms }: Context) =>
 function* askWriter(context: Context, vm: VmId, rule: BackupRule): Routine<Answer<'backup.tend'>> {
   const { id } = must(findPeer(context, rule.via))
   const writer = context.agreement.mesh.state.peers[id]
-  // A sleeping writer is woken from here, because its own site may not know the rule.
+  // If the host that writes the backups sleeps to save power, the VM's host wakes it, because the sleeping host's own
+  // site may not know the backup rule.
   if (writer?.sleep !== undefined && writer.draining !== true) {
     const why = 'a rule has it write backups'
     yield* spawn(askHere(context, 'peer.wake', { name: id, why, dryRun: false }))

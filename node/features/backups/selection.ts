@@ -95,11 +95,11 @@ function ofNamedVm(
   const tries = [
     near.filter((vm) => vm.id === name),
     saved.filter((vm) => own.includes(vm) || (vm.name === name && near.includes(vm))),
-    // A former name counts only while no other VM has it.
+    // A VM's former name selects its backups only while no other VM has it.
     present === undefined ? near.filter((vm) => wasNamedAtItsSite(vm, name)) : [],
   ]
   const vms = tries.find((each) => each.length > 0) ?? []
-  // A full backup id identifies its VM, which may also be a twin of the named VM.
+  // A full backup id identifies its VM, which may also be a twin of the named VM: the same machine under another VM id.
   const withPoint = saved
     .filter((vm) => vms.includes(vm) || (present !== undefined && isSameMachine(vm.id, present.id)))
     .filter(({ backups }) => backups.some((each) => each.point.id === point?.toUpperCase()))
@@ -137,8 +137,8 @@ function ofNamedVm(
 export function* chooseBackup(context: Context, all: readonly Backup[], asked: Asked): Routine<Backup> {
   const present = yield* presentVm(context, all, asked.name)
   const found = ofNamedVm(context, all, asked, present)
-  // The present VM's own backups are preferred. A restored VM may have older backups than a since-deleted VM of the
-  // same name.
+  // The backups of the VM that currently has the name are preferred. A restored VM may have older backups than a
+  // since-deleted VM of the same name.
   const own = found.filter(({ point }) => present !== undefined && isSameMachine(point.vm, present.id))
   const isNewest = asked.point === undefined && asked.atMs === undefined
   const candidates = isNewest && own.length > 0 ? own : found

@@ -35,8 +35,8 @@ const SETTLE_MS = 10_000
  */
 const IDLE_TIMES = 20
 /**
- * A load notice stays until the load falls to this fraction of its threshold, so that load near the threshold is
- * reported only once.
+ * A notice of high load stays until the load falls to this fraction of its threshold, so that load near the threshold
+ * is reported only once.
  */
 const HYSTERESIS = 0.9
 
@@ -49,7 +49,8 @@ const lastRound = memory((): { tookMs: number | undefined } => ({ tookMs: undefi
 export const BALANCING: Loop<Context> = {
   name: 'balancing',
   on: 'site-leader',
-  // The loop also runs while advice exists, so that a site that has lost its VMs or hosts withdraws that advice.
+  // The loop also runs while the site's log holds rebalancing advice, so that a site that has lost its VMs or hosts
+  // withdraws that advice.
   due: (context) => adviceOf(context) !== undefined || hostsOfSite(context).length > 1,
   delayMs(context) {
     const { tookMs } = lastRound(context)
@@ -59,7 +60,7 @@ export const BALANCING: Loop<Context> = {
   *run(context) {
     const { clock } = context.ports
     const startedMs = clock.nowMs()
-    // A round that fails has cost as much as any other, so it is not repeated sooner.
+    // A planning round that fails has cost as much as any other, so it is not repeated sooner.
     const outcome = yield* attemptIsolated(round(context))
     lastRound(context).tookMs = clock.nowMs() - startedMs
     // SETTLE_MS is subtracted, because `delayMs` covers the remaining time until the next load interval.
@@ -126,7 +127,7 @@ function adviceFor(
   const known = new Set(standing?.notices.map(causeOf))
   const { noticeAbove } = policyOf(agreement.site.state).planner
   const faults = unmet.flatMap(({ goal, reason }) => {
-    // A broken placement rule gets no notice, because it is reported as a separate problem.
+    // A broken placement rule gets no notice in the rebalancing advice, because it is reported as a separate problem.
     if (goal === 'rules') return []
     const text = reasonText(reason)
     if (steps.some(({ why }) => causeOf(why) === causeOf(text))) return []

@@ -22,7 +22,7 @@ import { readLoad } from '../placement/load.ts'
 import { withCosts } from './survey.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The leader spends at most this long on one test. */
+/** The leader spends at most this long on one `policy test`. */
 const REPLAY_MS = 4 * 60_000
 /** The most points in time that are replayed, each of which costs one plan. They cover a week in steps of five minutes. */
 const POINTS_MAX = 2_016

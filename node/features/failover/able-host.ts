@@ -23,8 +23,8 @@ type Lost = { readonly id: VmId; readonly spec: string; readonly wanted: string 
 
 export const START_CHECK = {
   *'failover.start-check'(context, { params: { isDrill, spec, vm } }) {
-    // A drill is passed on to the check, because the original VM still runs then, and may hold its ports on this
-    // machine.
+    // The start check is told whether this is a recovery drill, because during a drill the original VM still runs, and
+    // may hold its ports on this machine.
     const lacks = yield* whyNoStartHere(context, { id: vm, spec }, isDrill)
     return lacks ? { lacks: sentenceFor(context, lacks), cause: lacks.cause } : {}
   },

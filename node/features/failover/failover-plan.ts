@@ -61,7 +61,7 @@ const SILENT_MS = 2_000
 /** Membership declares a host of a small site lost within this time. */
 const LOST_MS = 10_000
 /**
- * The time after which a standby is not expected to take over an armed VM any more, so an operator may force the
+ * The time after which a standby is not expected to take over a VM automatically any more, so an operator may force the
  * failover.
  */
 const TAKE_OVERDUE_MS = 3 * TAKE_MS
@@ -120,8 +120,8 @@ export function* planFailover(context: Context, order: Order): Routine<FailoverP
 }
 
 /**
- * Refuses a fork whose name is taken at its destination, since sites often use the same VM names. If the fork's host
- * does not answer, it checks the name when it makes the fork.
+ * Refuses a fork (a new VM that replaces the lost VM) whose name is taken at its destination, since sites often use the
+ * same VM names. If the fork's host does not answer, it checks the name when it makes the fork.
  */
 function* checkForkName(context: Context, { as, name, site, to, toId, why }: FailoverPlan): Routine {
   const found = yield* attempt(ask(context, toId, 'vm.find', { name: as }, { timeoutMs: SEARCH_MS }))
@@ -269,7 +269,7 @@ function asListed(context: Context, vm: VmId): Home['vm'] {
   return { name, host, isHostLost: isHostLost(context, host), start: wanted === 'running' }
 }
 
-/** Returns why the failover must be a fork, or an empty string if it can be a takeover. */
+/** Returns why the failover must create a new VM (a fork), or an empty string if the VM can keep its id (a takeover). */
 function whyFork(home: Home | undefined, site: string, { as }: Order): string {
   if (home === undefined) return `site ${site} does not answer`
   if (!home.isWritable) return `site ${site} has no majority`

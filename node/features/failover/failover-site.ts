@@ -84,7 +84,7 @@ export function recoverWithout(context: Context, log: SiteGroup, lost: PeerId): 
 
 /**
  * Returns whether the site's log has a working leader. It waits for an election or a handover while enough voters
- * answer, because a negative answer turns the failover into a fork.
+ * answer, because a negative answer makes the failover create a new VM (a fork).
  */
 function* readsLog(context: Context): Routine<boolean> {
   const { agreement, ports } = context

@@ -271,8 +271,8 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
 }
 
 /**
- * Downloads a seed point's images. An existing copy on this host has nearly all of the data, as after a power cut of
- * the VM's host, so only the differences are sent.
+ * Downloads the images of the recovery point from which a standby's copy is made. An existing copy on this host has
+ * nearly all of the data, as after a power cut of the VM's host, so only the differences are sent.
  */
 function* fetchPoint(
   ports: Ports,

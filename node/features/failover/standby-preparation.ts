@@ -27,17 +27,17 @@ import { reasonOf } from '../../base/reasons.ts'
 import { OWNED_FACTS } from '../../../protocols/features.ts'
 
 /**
- * The time that a request waits for missing inputs, well within the request's timeout. A download that is faster than
- * this does not disarm the VM.
+ * The time that a request waits for the user data and images that a standby needs to start a VM, well within the
+ * request's timeout. A download that is faster than this does not disarm the VM.
  */
 const ANSWER_MS = 1_000
 /**
- * How long a standby waits for its first copy in order to clean up unused user data. Data that is left after this is
- * deleted at the peer's next start.
+ * How long a standby without a copy watches for the end of its role, at which it deletes the VM's user data. Data that
+ * is left after this is deleted at the peer's next start.
  */
 const FIRST_COPY_MS = 24 * 3_600_000
 const LOOK_MS = 250
-/** The pause before inputs that were complete are checked again. */
+/** The pause before a standby checks again that it still has the user data and images that a VM's start needs. */
 const RECHECK_MS = 5_000
 /** Releases up to 0.2.0 refuse an answer with a longer reason. */
 const RELEASED_WHY_MAX = 120
@@ -157,7 +157,8 @@ function* supplyImages(context: Context, vm: SiteVm, supply: Supply, needed: Dis
   const held = yield* context.retention.held.list(imagesOf(needed))
   const images = needed.filter(({ image }) => held.get(image)?.missing !== 0)
   if (images.length === 0 || signal.aborted) return
-  // An image that was whole and has been damaged disarms the VM for as long as its download takes.
+  // An image that was whole and has been damaged turns off the VM's automatic takeover for as long as its download
+  // takes.
   const isDamaged = images.some(({ image }) => held.has(image))
   if (isDamaged && supply.outcome?.ok === true) delete supply.outcome
   yield* cancellable(signal, (done) => context.pull({ images, holders: [vm.host] }, () => {}, done))

@@ -24,7 +24,7 @@ type Work = {
   use?: { release(): void }
 }
 
-/** A request waits this long for its work to end. */
+/** A request from the site's leader waits this long for its download or disk capture to end. */
 const WAIT_MS = 2_000
 /** The recovery point before a shutdown is kept this long. It is needed only if the snapshot after it fails. */
 const POINT_KEEP_MS = 7 * 86_400_000
@@ -90,7 +90,7 @@ export const FLEET_HOST_WORK = {
     const access = { clock: ports.clock, guests: ports.guestAccess.guests }
     const guest = { id, name: grant.name, spec }
     // A container without checks passes once its agent answers, since the agent starts with the container's command.
-    // Otherwise the bake time could elapse during the boot.
+    // Otherwise the update's observation period (bake time) could elapse during the boot.
     if (checks.length === 0 && isSmallVm(spec)) {
       const hasStarted = yield* suspend<boolean>((resume) => tryAgent(access, guest, resume))
       return answer(hasStarted ? '' : 'its command has not started')
@@ -108,7 +108,7 @@ function* capture({ points: { capturer } }: Context, vm: VmId): Routine<DiskStat
   return point.disks
 }
 
-/** Starts the work unless it is in progress or done. Returns undefined while it is in progress. */
+/** Starts a download or disk capture unless it is in progress or done. Returns undefined while it is in progress. */
 function* follow(
   context: Context,
   { freshMs, key, subject }: { key: string; subject: string; freshMs: number },

@@ -22,13 +22,16 @@ import { hostTermsOf } from './rules/host-terms.ts'
 import type { FleetImage } from './rules/revision.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The setup that this host should reach. `listed` is absent for a rollback. */
+/**
+ * The release, configuration and system state that this host should reach. `listed`, the revision in the mesh's log, is
+ * absent for a rollback.
+ */
 type Goal = Omit<Trial, 'phase'> & {
   readonly listed?: ListedRevision
   readonly image?: FleetImage | undefined
 }
 type Preparation = {
-  /** A key that identifies the setup being prepared. It is empty once the preparation was abandoned. */
+  /** A key that identifies the upgrade being prepared. It is empty once the preparation was abandoned. */
   of: string
   branch?: Branch<void>
   endedMs?: number
@@ -37,8 +40,8 @@ type Preparation = {
 }
 
 /**
- * The delay before a failed preparation is retried. It is longer for the operating system, because apt may download a
- * lot at each attempt.
+ * The delay before the failed preparation of an upgrade is retried. It is longer for the operating system, because apt
+ * may download a lot at each attempt.
  */
 const RETRY_MS = { release: 60_000, os: 300_000 }
 /** The deadline of a rollback, which has no revision to specify a deadline. */
@@ -114,8 +117,8 @@ function* advance(
 }
 
 /**
- * Returns whether a trial is still baking a revision that the leader has moved on from. Such a bake continues until the
- * next trial begins, because its release may still fail.
+ * Returns whether this host is still observing (baking) an upgrade to a revision that the leader has moved on from. The
+ * observation continues until the next upgrade begins, because its release may still fail.
  */
 const isOutdatedBake = ({ bakeMs, moved, phase, revision }: Trial, wanted: number): boolean =>
   phase === 'baking' && revision !== wanted && bakeMs > 0 && moved === undefined
@@ -168,8 +171,8 @@ function* start(
 }
 
 /**
- * Returns whether the goal is downloaded and staged. If it is not, this begins the preparation, which outlasts the
- * request.
+ * Returns whether the wanted upgrade is downloaded and staged. If it is not, this begins the preparation, which
+ * outlasts the request.
  */
 function* isPrepared(context: Context, host: Upgrades, goal: Goal): Routine<boolean> {
   if (goal.listed === undefined) return true
@@ -184,7 +187,7 @@ function* isPrepared(context: Context, host: Upgrades, goal: Goal): Routine<bool
     return outcome !== undefined
   }
   stopPreparing(context)
-  // The earlier preparation has to end first, because both write the same archive.
+  // The preparation of the earlier upgrade has to end first, because both write the same archive.
   if (slot.now !== undefined && outcome === undefined) return false
   slot.now?.use?.release()
   const work: Preparation = (slot.now = { of })

@@ -38,8 +38,8 @@ type Lease = {
  */
 const LEASE_MS = 300_000
 /**
- * The most files that are leased at once. A revision is uploaded in up to 16 parts, and `apply` publishes one fleet
- * after another.
+ * The most unpublished files that are protected from deletion (leased) at once. A revision is uploaded in up to 16
+ * parts, and `apply` publishes one fleet after another.
  */
 const LEASES_MAX = 16 * FLEETS_MAX
 /** The delay before a failed download of a revision is retried. */

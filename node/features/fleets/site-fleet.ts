@@ -46,7 +46,7 @@ const SETTLE_MS = 50
  * log entry.
  */
 const TIME_MS = 5_000
-/** The pause between two checks of a VM, keyed by the member's phase. */
+/** The pause between two checks of a VM, keyed by the phase of the VM's update. */
 const CHECK_MS: Readonly<Record<string, number>> = {
   checking: 1_000,
   returning: 1_000,

@@ -100,7 +100,7 @@ function* visitHosts(own: Leader, listed: MeshFleet, isOutdated: boolean): Routi
   const confirmed = step.order?.kind === 'begin' && revision !== 0 && (yield* attempt(confirm(own)))
   if (confirmed && !confirmed.ok)
     step = hostStepOf({ ...facts, whyNotNow: describeFailure(confirmed.failure) }, hosts)
-  // Catching up with the mesh may have revealed a withdrawal or a pause, which makes this step stale.
+  // Catching up with the mesh may have revealed that the rollout was withdrawn or paused, which makes this step stale.
   const now = agreement.mesh.state.fleets?.[name]
   if (now?.steps !== listed.steps || fleetAt(agreement.site.state, name).version !== fleet.version) return
   own.hosts = { report: reportOf(own, hosts, step), silentSinceMs }

@@ -23,9 +23,9 @@ export const STEPS_LOOP = 'fleet-steps'
 
 /** The first and the longest backoff after consecutive failures. Capacity, quota or a link may be missing for days. */
 const RETRY_MS = [1_000, 30_000] as const
-/** A site may begin a candidate for this long after the mesh's leader has confirmed it. */
+/** A site may begin to roll out a new revision for this long after the mesh's leader has confirmed it. */
 const CONFIRMED_MS = 10_000
-/** The time for which a state must last before it is reported, because each report goes to every peer. */
+/** The time for which a site's rollout state must last before it is reported, because each report goes to every peer. */
 const REPORT_MS = 300
 
 /**
@@ -41,7 +41,10 @@ export type Leader = {
   readonly chores: Map<string, Chore>
   /** The completed downloads. Each key names a host and the images that it has fetched. */
   readonly fetched: Set<string>
-  /** The cached offer of the mesh. `of` is the cache key, made of the mesh's record of the fleet and the site's target. */
+  /**
+   * The cached revision that the mesh offers to this site. `of` is the cache key, made of the mesh's record of the
+   * fleet and the site's target.
+   */
   offer?: Offer & { readonly of: string }
   confirmedMs?: number
   report?: { readonly report: FleetReport; readonly sinceMs: number }
@@ -72,7 +75,8 @@ function* loadOffer(own: Leader, listed: MeshFleet, head: Head, of: string): Rou
 
 function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['target']>): Routine {
   const { head } = fleet
-  // A new target is confirmed first, because a site that replays the mesh's log passes through obsolete revisions.
+  // A new target revision is first confirmed with the mesh's leader, because a site that replays the mesh's log passes
+  // through obsolete revisions.
   if (target.file !== head.target?.file && !isConfirmed(own)) return yield* confirm(own)
   own.fetched.clear()
   for (const chore of own.chores.values()) Object.assign(chore, { failures: 0, failure: undefined })
@@ -81,8 +85,8 @@ function* commitTarget(own: Leader, fleet: SiteFleet, target: NonNullable<Head['
 }
 
 /**
- * Returns whether the site must not begin its target, because the rollout is paused or the target is not the mesh's
- * candidate any more.
+ * Returns whether the site must not begin its target revision, because the rollout is paused or the mesh is not rolling
+ * out that revision any more.
  */
 export const isPaused = (listed: MeshFleet | undefined, { target }: Head): boolean =>
   listed === undefined || listed.isPaused || candidateOf(listed)?.file.image !== target?.file

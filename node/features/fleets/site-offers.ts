@@ -14,7 +14,7 @@ import type { RenderedRevision } from './rules/revision.ts'
 import type { Context } from './context.ts'
 
 export type Offer = {
-  /** The site's new target, which is absent if the site keeps its current target. */
+  /** The site's new target revision, which is absent if the site keeps its current target. */
   readonly target?: Head['target']
   /** A revision that the site cannot accept, with the reason. */
   readonly refused?: { readonly revision: number; readonly failure: Failure }
@@ -44,7 +44,7 @@ function* readTarget(context: Context, listed: ListedRevision, head: Head): Rout
   return { target: { ...head.target, revision, file, isProven, isPruned: text === undefined, ...text } }
 }
 
-/** This site's wave and rendered settings in a revision. A pruned site has no settings. */
+/** This site's wave and rendered settings in a revision. A site that was removed from the fleet has no settings. */
 type Row = {
   readonly wave: number | undefined
   readonly terms: Outcome<Pick<RenderedRevision, 'images'> | undefined>

@@ -16,13 +16,13 @@ import { placedIn } from '../../state/fleet-vms.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * The most log entries that one order proposes: one for each VM, and as many again for proposals that lose a race
- * against the leader's own entries.
+ * The most log entries that one operator's command on a site's fleet proposes: one for each VM, and as many again for
+ * proposals that lose a race against the leader's own entries.
  */
 const ENTRIES_MAX = 2 * FLEET_COUNT_MAX + 2
-/** The longest time that the answer to an order waits for the resulting report. */
+/** The longest time that the answer to an operator's command waits for the site's updated fleet report. */
 const REPORT_MS = 1_000
-/** The timeout for all log entries of one order together. */
+/** The timeout for all log entries of one operator's command together. */
 const ORDER_MS = 20_000
 
 export const FLEET_ORDERS = {

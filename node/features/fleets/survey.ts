@@ -86,7 +86,8 @@ export function heardOf(context: Context, fleet: string): Map<string, Heard> {
       return { contact: digest === undefined ? 'unknown' : 'cut-off', report }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
-    // The state of the disk is read from the digest, because such a site cannot commit a report to its log either.
+    // The state of the disk is read from the digest that the site publishes, because such a site cannot commit a report
+    // to its log either.
     const { diskFreeBytes = Infinity, writeFault } =
       digest?.hosts?.find(({ id }) => id === digest.author) ?? {}
     if (needsImages && (diskFreeBytes < DISK_ALARMS.fullBytes || writeFault !== undefined))

@@ -46,7 +46,10 @@ import type { Context, Handlers } from './context.ts'
 /** The timeout for new voters to catch up, maybe from a snapshot over a slow link, and to be promoted. */
 const HAND_OFF_MS = 60_000
 const POLL_MS = 200
-/** The time that one request waits for the hand-over of sole copies. The command then repeats the request. */
+/**
+ * The time that one request waits for other hosts to take the data that only the leaving peer stores. The command then
+ * repeats the request.
+ */
 const COPIES_MS = 20_000
 
 export const DRAIN_AND_REMOVE = {
@@ -109,8 +112,8 @@ function checkTheft(context: Context, { id, name }: FoundPeer): void {
 }
 
 /**
- * Returns the VMs, volumes and sole copies that a peer still holds. A command polls this several times a second while
- * VMs and volumes leave, so the search for sole copies runs only after they have left.
+ * Returns the VMs, volumes and sole copies (data stored nowhere else) that a peer still holds. A command polls this
+ * several times a second while VMs and volumes leave, so the search for sole copies runs only after they have left.
  */
 function* showHeld(context: Context, peer: FoundPeer): Routine<Answer<'peer.drain'>> {
   const { vms, volumes } = yield* findListed(context, peer)
@@ -212,8 +215,8 @@ function* undoDrain(context: Context, peer: FoundPeer): Routine<PeerView> {
 }
 
 /**
- * Waits until a drained peer has handed over its sole copies. Returns the copies that may stay on that peer, or
- * `undefined` if the peer cannot tell.
+ * Waits until a drained peer has handed over the data of which it has the only copies. Returns the copies that may stay
+ * on that peer, or `undefined` if the peer cannot tell.
  */
 function* waitForHandOver(
   context: Context,

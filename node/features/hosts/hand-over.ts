@@ -24,7 +24,7 @@ const KINDS = {
 } as const satisfies Record<string, readonly Kind[]>
 
 export type Occasion = keyof typeof KINDS
-/** A sole copy that no other host has taken, with the reason. */
+/** An item of data that only this host stores and that no other host has taken, with the reason. */
 export type Left = SoleCopy & { readonly why: string }
 
 /**
@@ -40,8 +40,8 @@ export function* findDue(context: Context, occasion: Occasion): Routine<SoleCopy
 }
 
 /**
- * Hands over the sole copies, and returns the copies that no host has taken. Once `goesOn` returns false, all remaining
- * copies are returned as not taken.
+ * Gives other hosts the data of which this host has the only copies, and returns the copies that no host has taken.
+ * Once `goesOn` returns false, all remaining copies are returned as not taken.
  */
 export function* handOver(context: Context, occasion: Occasion, goesOn: () => boolean): Routine<Left[]> {
   const left: Left[] = []
@@ -91,8 +91,8 @@ function* give(
       fault = `${nameOfPeer(context, heir)}: ${describeFailure(answer.failure)}`
       heirs.shift()
     } else if (answer.value.isStored) {
-      // The local point is deleted. Otherwise a snapshot that is deleted while this host is away would reappear with
-      // the host.
+      // This host deletes the recovery point that it has handed over. Otherwise a snapshot that is deleted while this
+      // host is away would reappear with the host.
       if (own && goesOn()) yield* suspend((resume) => points.holdings.remove(own.vm, [own], () => resume()))
       return undefined
     }
@@ -103,8 +103,9 @@ function* give(
 type What = NonNullable<SoleCopy['what']>
 
 /**
- * Returns the offer with the recovery point as it is stored at present. The point may have been resolved since it was
- * listed, and its deltas may be gone. `step` is left out, because only the VM's host uses it.
+ * Returns the offer with the recovery point as it is stored at present. Since the point was listed for the hand-over,
+ * its deltas may have been hashed into whole images and deleted. `step` is left out, because only the VM's host uses
+ * it.
  */
 function asHeldNow({ points }: Context, what: What): What {
   if (!('point' in what)) return what

@@ -91,7 +91,7 @@ function* download(
   yield* pullImages(imagesToFetch(point, holdings.of(point.vm).at(-1)?.point))
   for (const [slot, { bytes }] of point.disks.entries()) {
     // Only the last delta of a chain is checked. Earlier deltas arrived with earlier points, or are checked when the
-    // point is resolved.
+    // recovery point's deltas are hashed into whole images.
     const delta = point.chains?.[slot]?.at(-1)
     if (delta !== undefined)
       yield* waitFor((done) => deltasOf(ports.drivers.disks).accept(delta, bytes, done))

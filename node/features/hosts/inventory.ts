@@ -32,7 +32,10 @@ export type Listed = {
   readonly volumes: readonly string[]
   /** The data of lost hosts and VMs that is on the peer. A drain does not move this data. */
   readonly remains: readonly string[]
-  /** Whether the peer's site has confirmed the lists. If it has not, they show the last known state. */
+  /**
+   * Whether the peer's site has confirmed the lists of the peer's VMs and volumes. If it has not, they show the last
+   * known state.
+   */
   readonly site: 'confirmed' | 'leaderless' | 'silent'
 }
 
@@ -94,8 +97,8 @@ function* readSiteLog(context: Context, peer: FoundPeer): Routine<Answer<'peer.l
 }
 
 /**
- * Asks a peer for its sole copies. Returns `undefined` if the peer is unreachable, or runs an older release that cannot
- * answer.
+ * Asks a peer for the data that only it stores. Returns `undefined` if the peer is unreachable, or runs an older
+ * release that cannot answer.
  */
 export function* findStored(
   context: Context,
@@ -144,8 +147,8 @@ function lastSeen(context: Context, { id, site }: FoundPeer): Pick<Listed, 'vms'
 }
 
 /**
- * Starts a hand-over unless one is in progress, and reports its state. The hand-over outlives the request, and
- * continues for as long as this peer is drained.
+ * Starts the hand-over of the data that only this peer stores, unless a hand-over is in progress, and reports its
+ * state. The hand-over outlives the request, and continues for as long as this peer is drained.
  */
 function* followHandOver(context: Context, occasion: Occasion): Routine<Answer<'peer.stores'>> {
   const state = handOverAt(context)

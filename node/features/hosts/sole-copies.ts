@@ -44,8 +44,8 @@ export function* findSoleCopies(context: Context): Routine<SoleCopy[]> {
 }
 
 /**
- * Finds the images that none of the `heirs` holds completely. Only images that the site's catalog lists or that a VM
- * needs for its next start are considered.
+ * Finds the images that none of the hosts that could take them (`heirs`) holds completely. Only images that the site's
+ * catalog lists or that a VM needs for its next start are considered.
  */
 function* findImages(
   { agreement, ports, retention }: Context,

@@ -35,7 +35,8 @@ export const progressOf =
 export function* exportImage(peer: Peer, job: Job, terms: Export): Routine<JobResult> {
   const { damage } = peer.retention
   const { image, skipDamaged, what } = terms
-  // The refresh rereads the damaged parts of the store, which may recover a chunk that was missing a moment ago.
+  // Refreshing the list of damage rereads the damaged parts of the chunk store, which may recover a chunk that was
+  // missing a moment ago.
   yield* attempt(damage.refresh())
   const written = yield* attempt(skipDamaged ? writeSkipping(peer, job, terms) : write(peer, job, terms))
   if (written.ok && !skipDamaged) return written.value

@@ -20,8 +20,8 @@ export const KEPT_COPIES = {
   },
 
   /**
-   * Deletes a kept copy for an operator at another peer. Only the VM's own site may ask, because that site has the VM
-   * itself.
+   * Deletes a kept copy (the disks that stayed here after their VM left) for an operator at another peer. Only the VM's
+   * own site may ask, because that site has the VM itself.
    */
   *'kept.delete'(context, { params: { vm, ...terms } }) {
     const kept = yield* listKept(context)

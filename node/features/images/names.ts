@@ -80,8 +80,8 @@ export const IMAGE_NAMES = {
 } satisfies Handlers
 
 /**
- * Returns the `project` field of an `image-name` entry. While the site has a peer of an older release, the field is
- * left out and all projects share the image.
+ * Returns the `project` field of the log entry that names an image. While the site has a peer of an older release, the
+ * field is left out and all projects share the image.
  */
 export const ownedBy = ({ agreement }: Context, project: string | undefined): { project?: string } =>
   project === undefined || agreement.site.level < SITE_RIGHTS ? {} : { project }

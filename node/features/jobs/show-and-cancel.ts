@@ -104,8 +104,8 @@ function* atJob(context: Context, call: Call<{ name: string }>): Routine<JobView
   })
 
   const recorded = yield* findRecorded(context, fullName ?? name, asked)
-  // The logged move is returned only if no peer was silent, because the logs do not show checks that a silent peer may
-  // still be running.
+  // A move that is known only from the Raft logs is returned only if every peer has answered, because the logs do not
+  // show checks that a silent peer may still be running.
   if (recorded?.id === name) return silence === undefined ? recorded : refuse(silence)
   const { jobs, missing } = yield* gatherJobs(context, typed)
   const ended = jobs.filter(isMeant).find(({ state }) => state !== 'running' && state !== 'pending')

@@ -76,7 +76,8 @@ function* admit(issuer: Issuer, from: PeerId, hello: JoinHello): Routine<JoinWel
   // A joining peer below the mesh's feature level could not apply the mesh's log.
   if (level > known) refuse({ code: 'FEATURE_UNKNOWN', level, known })
   const { state } = agreement.mesh
-  // The newest unanswered join counts, because the peer may have been removed since an older join.
+  // Of the peer's earlier joins whose answer was lost, the newest counts, because the peer may have been removed since
+  // an older join.
   const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
   const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
   if (isRepeated) refuseIf(otherNames(state, from, hello))

@@ -45,7 +45,7 @@ export const RAFT = {
     const { agreement, succession } = context
     const which = yield* atGroupLeader(context, call)
     const group = agreement[which]
-    // Other peers get no answer from a recovered generation that may still lose to a rival.
+    // Other peers get no answer from a recovered log while a competing recovery of the same log may still win.
     if (call.hops > 0 && !succession.isSettled(group.name))
       refuse({ code: 'NO_LEADER', group: group.name, afterMs: 0 })
     yield* waitFor((done) => group.read(done))
@@ -136,8 +136,8 @@ function* atGroupLeader(context: Context, call: GroupCall): Routine<GroupName> {
 }
 
 function isElectable({ agreement, copies, succession }: Context, group: string, without: PeerId): boolean {
-  // After an unsettled recovery, this peer's log has replaced the log that the request asks about, and no other peer
-  // has the new log.
+  // After a log recovery that a competing recovery may still override, this peer's log has replaced the log that the
+  // request asks about, and no other peer has the new log.
   if (!succession.isSettled(group)) return false
   const { mesh, site } = agreement
   const log = [mesh, site].find(({ name }) => name === group) ?? copies.get(group)

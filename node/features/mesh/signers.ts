@@ -1,4 +1,7 @@
-/** Takes signatures to the hosts that have asked for them, and shows the signers of all sites. */
+/**
+ * Delivers operators' signatures to the hosts that require them for a request, and shows the signing keys that each
+ * site accepts.
+ */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { refuse, refuseIf } from '../../../protocols/outcome.ts'
 import { fingerprintOf } from '../../../protocols/signatures.ts'
@@ -21,8 +24,8 @@ export const SIGNER_HANDLERS = {
     const { identity } = context.config
     const { asker, host, mesh, question } = call.params.order
     const { peers } = agreement.mesh.state
-    // The challenge must name an asker at this site. Otherwise a malicious peer could pass on a challenge that it
-    // received elsewhere, and get it signed for its own use.
+    // A challenge is signed only if the requesting peer that it names is at this site. Otherwise a malicious peer could
+    // pass on a challenge that it received elsewhere, and get it signed for its own use.
     const askerSite = peers[asker]?.site ?? (host === identity.peer && identity.site)
     const isOwn = askerSite === identity.site || OF_THIRD_SITES.has(question)
     if (mesh !== identity.mesh || (call.hops === 0 ? !isOwn : host !== identity.peer)) {
@@ -35,7 +38,8 @@ export const SIGNER_HANDLERS = {
   },
 
   *'move.permit'(context, { params: { checks, vm } }) {
-    // A request for a VM that is already invited needs no signature, so it must not prolong the invitation.
+    // A request for a VM that this site has already allowed to move here (invited) needs no signature, so it must not
+    // prolong the invitation.
     if (!isInvited(context, vm, checks)) yield* invite(context, vm, checks)
     return {}
   },

@@ -6,7 +6,7 @@ import { alertConditions, isAlertReporter, VmStarts } from './alert-facts.ts'
 import type { Context } from './context.ts'
 
 const LOOK_MS = 10_000
-/** The delay before the first check, which lets this peer learn which other peers are alive. */
+/** The delay before the first check for alerts, which lets this peer learn which other peers are alive. */
 const START_MS = 60_000
 
 const watchOf = memory((context: Context) => {

@@ -20,8 +20,8 @@ import type { Rooms } from './problems/survival.ts'
 import type { Context } from './context.ts'
 
 /**
- * The cache time of an answer, multiplied by the number of VMs and of hosts. That gives a minute in the largest site,
- * and a negligible time in a small site.
+ * The analysis of whether the site can lose a host is cached for this time, multiplied by the numbers of VMs and of
+ * hosts. That gives a minute in the largest site, and a negligible time in a small site.
  */
 const SHARED_MS = 0.06
 
@@ -63,8 +63,8 @@ export function* findRooms(context: Context): Routine<Rooms> {
 }
 
 /**
- * Returns a reason if no other host could start any of the stranded VMs, however much capacity it had. It is the first
- * reason found.
+ * Returns a reason if no other host could start any of the VMs that the loss of a host would strand, however much
+ * capacity it had. It is the first reason found.
  */
 function obstacleOf(context: Context, lost: string, stranded: readonly string[]): { why?: string } {
   const { agreement, observation } = context

@@ -13,8 +13,8 @@ import { findAwakePeer } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
 /**
- * The requests whose answers go into a bundle. The most useful come first, because the last are left out of a bundle
- * that is too large.
+ * The requests whose answers go into a diagnostic bundle. The most useful come first, because the last are left out of
+ * a bundle that is too large.
  */
 export const BUNDLED = {
   status: {},
@@ -27,7 +27,7 @@ export const BUNDLED = {
   'vm.list': { whole: false },
 } satisfies { [M in Method]?: Asked<M> }
 
-/** The limit for all files together in base64, because the answer must fit into one frame. */
+/** The size limit for all files of a diagnostic bundle together in base64, because the answer must fit into one frame. */
 const LENGTH_MAX = FRAME_BYTES_MAX - 16 * 1024
 /** The timeout for collecting a bundle and sending it over a slow link. */
 const COLLECT_MS = 60_000
@@ -39,7 +39,7 @@ export const BUNDLE = {
     const id = name === undefined ? self : findAwakePeer(context, name, 'its bundle').id
     if (id !== self) yield* passTo(context, id, withParams(call, { name: id }), profileMs + COLLECT_MS)
     const { diagnose } = context.ports
-    // The profile is taken first, so that it shows the peer's normal work and not the collection of the bundle.
+    // The CPU profile is taken first, so that it shows the peer's normal work and not the collection of the bundle.
     const ofHost = diagnose && (yield* waitFor<Record<string, string>>((done) => diagnose(profileMs, done)))
     return yield* collect(context, ofHost ?? {})
   },

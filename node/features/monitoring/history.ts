@@ -16,12 +16,12 @@ import { askPeers } from '../../toolkit/ask-peers.ts'
 import { findPeer, findVm } from '../../toolkit/lookup.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The most points for each VM and host in an answer that covers all of them. 50 VMs then take 30 KB. */
+/** The most data points for each VM and host in an answer that covers all of them. 50 VMs then take 30 KB. */
 const POINTS_OF_ALL_MAX = 112
-/** The step sizes from which the default step is chosen. */
+/** The time resolutions from which the default for a load history is chosen. */
 const STEPS_MS = [10, 30, 60, 300, 900, 1_800, 3_600, 10_800, 43_200, 86_400, 604_800].map((s) => s * 1_000)
 const POINTS_USUAL = 48
-/** The time for which an answer is cached. */
+/** The time for which the load history collected from the hosts is cached. */
 const SHARED_MS = 60_000
 
 type Params = z.output<typeof historyParams>

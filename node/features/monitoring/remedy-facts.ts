@@ -82,7 +82,10 @@ export function* addRemedyFacts(context: Context, known: Known): Routine<Known> 
   return { ...known, details, lostGroups: [...groups.values()].flat(), recoveries, refusals, unrecoverable }
 }
 
-/** Returns the facts that have arrived in time. The inquiry continues, and serves later requests. */
+/**
+ * Asks other peers for the facts that a problem's advice needs, and returns the facts that have arrived in time. The
+ * inquiry continues, and serves later requests.
+ */
 function* factsFor(context: Context, { inquire, subject, topic }: Question): Routine<Facts> {
   const { clock } = context.ports
   const inquiries = inquiriesAt(context)
@@ -165,7 +168,7 @@ function* askAboutVm(context: Context, vm: VmView, { peers }: Known, facts: Fact
   facts.detail = { ...detail, hasBackups }
 }
 
-/** Adds why a VM that still has its host does not run. */
+/** Adds to the collected facts why a VM that still has its host does not run. */
 function* addCause(
   context: Context,
   vm: VmView,

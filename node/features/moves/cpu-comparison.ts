@@ -16,15 +16,18 @@ import type { Context } from './context.ts'
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
 type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
 
-/** Returns only the driver and version of the guest's engine, which are the fields that peers of every release accept. */
+/**
+ * Returns only the driver and version of the hypervisor that runs the guest, which are the fields that peers of every
+ * release accept.
+ */
 export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
   const engine = ports.drivers.of(vm).transfer?.engine(vm)
   return engine && { driver: engine.driver, version: engine.version }
 }
 
 /**
- * Returns the destination's answer, with `whyCold` as the source computes it. Refuses the move if the destination
- * cannot provide the VM's CPU.
+ * Returns the destination's answer, with the reason against a live move (`whyCold`) as the source computes it. Refuses
+ * the move if the destination cannot provide the VM's CPU.
  */
 export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): T {
   const { transfer } = context.ports.drivers.of(vm.id)

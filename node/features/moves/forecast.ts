@@ -41,8 +41,8 @@ import type { Context, Handlers } from './context.ts'
 /** The timeout of the destination's cost estimate. Surveying a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
 /**
- * The timeout for resolving the VM's replica at the destination. A replica that takes longer is ignored, which makes
- * the forecast too high.
+ * The timeout for hashing the deltas of the VM's replica into whole images at the destination. A replica that takes
+ * longer is ignored, which makes the forecast too high.
  */
 const RESOLVE_MS = COST_MS / 2
 
@@ -52,7 +52,7 @@ const RESOLVE_MS = COST_MS / 2
  */
 const KEPT_MS = 10 * 60_000
 
-/** How long the estimate of the memory waits for the block lists of the captured disks. */
+/** How long the estimate of the memory to send waits for the lists of block hashes of the captured disks. */
 const LISTING_MS = 3_000
 
 type Plan = {
@@ -148,8 +148,8 @@ function* estimateMemory(
     ports.drivers.of(vm.id).transfer?.estimateMemory(vm.id, order, done),
   )
   const wireBytes = Math.round(onWire * memoryBytes)
-  // Without the newest block lists, the estimate includes pages that the move will find on the disks and not send.
-  // These are seldom more than half of the pages.
+  // Without the newest lists of the disks' block hashes, the estimate includes memory pages that the move will find on
+  // the disks and not send. These are seldom more than half of the pages.
   const unsureBytes = isListed || isDirect ? 0 : wireBytes / 2
   return {
     usedBytes: used * memoryBytes,
@@ -193,8 +193,8 @@ function forecastOf(
 }
 
 /**
- * Returns the round trips needed to commit the `take` entry: one to the mesh's leader, and one from the leader to the
- * other voters. Inside a site, round trips are negligible.
+ * Returns the round trips needed to commit the `take` entry, which gives the VM to its destination: one to the mesh's
+ * leader, and one from the leader to the other voters. Inside a site, round trips are negligible.
  */
 const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =>
   Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
@@ -224,8 +224,8 @@ export const DESTINATION_FORECAST = {
     const slowness = ports.watchSlowness()
     const id = peers[from]?.site ?? ''
     const site = sites[id]?.name ?? id
-    // A request that only tests the link skips resolving the replica and storing the standby copy, so that this work is
-    // not done twice.
+    // A request that only tests the link skips turning this host's replica and standby copy of the VM into chunks, so
+    // that this work is not done twice.
     const hasDisks = params.images.length > 0
     if (hasDisks) yield* within(RESOLVE_MS, context.points.resolver.resolveNewest(params.vm))
     const standbyImages = hasDisks ? yield* storeCopy(ports.drivers, params.vm) : []

@@ -38,7 +38,7 @@ export function* followersOf(
   along: readonly string[],
 ): Routine<Required<Follower>[]> {
   if (!tiesOf(vm).some(({ kind }) => kind === 'together')) return []
-  // The plan may have been committed a moment ago.
+  // The plan that moves the group's other VMs may have been committed a moment ago.
   yield* tryToCatchUp(context, 'site')
   const mesh = context.agreement.mesh.state
   const site = context.agreement.site.state

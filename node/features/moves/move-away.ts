@@ -90,7 +90,8 @@ function* chooseOffer(context: Context, move: Move, { offers, refusals }: Collec
   const others = [...worse.map(({ site }) => ({ site, why: 'the guest would have to restart' })), ...refusals]
   const endMs = context.ports.clock.nowMs() + FORECASTS_MS
   const timed: (Offered<Found> & { seconds: number })[] = []
-  // The offers are forecast one after the other, because parallel speed tests would share this site's uplink.
+  // The moves to the candidate sites are forecast one after the other, because parallel speed tests would share this
+  // site's uplink.
   for (const offer of able) {
     const seconds = able.length === 1 ? 0 : yield* estimateSeconds(context, move, offer.found, endMs)
     if (seconds !== undefined) timed.push({ ...offer, seconds })

@@ -76,8 +76,8 @@ export const MOVES = {
   },
 
   /**
-   * Forecasts a move, and refuses guest checks. Only peers of older releases send checks with this request, and they
-   * forward them for viewers as well as for operators.
+   * Forecasts a move, and refuses a request that includes checks to run in the guest. Only peers of older releases send
+   * checks with this request, and they forward them for viewers as well as for operators.
    */
   'vm.forecast'(context, call) {
     if (call.params.checks === undefined) return forecastMove(context, call)

@@ -51,7 +51,10 @@ type Moving = SiteVm & {
   readonly along?: readonly string[] | undefined
 }
 
-/** The most other hosts that are tried. Each takes two round trips, and an operator waits. */
+/**
+ * The most other hosts that are tried if the chosen destination refuses the VM. Each takes two round trips, and an
+ * operator waits.
+ */
 const HOSTS_TRIED_MAX = 8
 
 /**

@@ -39,7 +39,7 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'VOLUME_REFUSED',
 ])
 
-/** The addresses that this peer is proposing. */
+/** The IP addresses whose allocation this peer is proposing to the site's log. */
 const proposedBy = memory(() => new Set<string>())
 
 /** @param holder The id of a VM, or of whatever else gets the address. */

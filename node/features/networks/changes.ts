@@ -27,13 +27,13 @@ export type Change = {
 }
 
 /**
- * The parallelism and the timeout for asking hosts. A host may first have to create its router or a tunnel, and most
- * hosts must be dialled.
+ * The parallelism and the timeout for asking hosts whether they have applied a change. A host may first have to create
+ * its router or a tunnel, and most hosts must be dialled.
  */
 const ASKED = { atOnce: 32, timeoutMs: 25_000 }
 /**
- * The timeout and the retry interval for catching up, because the mesh's group may elect a new leader just after a
- * commit.
+ * The timeout and the retry interval for catching up with the mesh's log, because the mesh's group may elect a new
+ * leader just after a commit.
  */
 const ELECTION = { withinMs: 12_000, lookMs: 500 }
 

@@ -16,25 +16,25 @@ import type { Context } from './context.ts'
 type Peer = Pick<Context, 'memories' | 'ports'>
 
 /**
- * The time for which a choice is remembered. It covers the time from a move's preflight until the log has the move or
- * its reservation, over a slow link.
+ * The time for which the choice of a host for a VM is remembered. It covers the time from a move's preflight until the
+ * log has the move or its reservation, over a slow link.
  */
 const CHOSEN_MS = 10_000
 
 /**
- * The recent choices for VMs with `apart` or `together` rules. Some of them were only forecasts, so they only set a
- * preference, and the log decides what is allowed.
+ * The recently chosen hosts for VMs with `apart` or `together` rules. Some of them were only forecasts, so they only
+ * set a preference, and the log decides what is allowed.
  */
 const choicesOf = memory<Map<VmId, Supposed & { readonly atMs: number }>, Peer>(() => new Map())
 
 /**
- * The longest queue of choices. Further choices run without waiting for their turn, and the log may refuse some of
+ * The longest queue of host choices. Further choices run without waiting for their turn, and the log may refuse some of
  * them.
  */
 const WAITING_MAX = 256
 /**
- * The queue of choices, which run one at a time because each must see the result of the previous one. The first entry
- * is in progress.
+ * The queue of host choices, which run one at a time because each must see the result of the previous one. The first
+ * entry is in progress.
  */
 const waitingOf = memory<(() => void)[], Peer>(() => [])
 
@@ -82,5 +82,5 @@ function* choosing(
   return placed
 }
 
-/** Forgets the choice for a VM. Call it once the log has the VM, or never will. */
+/** Forgets the host that was chosen for a VM. Call it once the log has the VM, or never will. */
 export const forgetChoice = (peer: Peer, vm: VmId): void => void choicesOf(peer).delete(vm)

@@ -24,8 +24,8 @@ export const DRAINED = {
       )
       .map((each) => ({ id: each.vm, name: each.name, hostId: each.at }))
     const drains = Object.values(state.plans ?? {}).filter((plan) => plan.drains === id)
-    // The VMs of ended drains are checked too, because the site's log learns of a take at another site a moment after
-    // the job has ended.
+    // The VMs of ended drains are checked too, because the site's log learns that another site has taken a VM only a
+    // moment after the job has ended.
     const isMoving = drains.some(
       ({ endedMs, steps }) =>
         endedMs === undefined || steps.some(({ job, subject }) => state.vms[subject]?.move?.m === job),

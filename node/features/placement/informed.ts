@@ -33,8 +33,8 @@ export function* mapVms(
 }
 
 /**
- * Adds the recorded load and the earlier moves to a snapshot. A VM that should be off gets no load, whatever it has
- * used.
+ * Adds the recorded load and the earlier moves to the planner's view of the site. A VM that should be off gets no load,
+ * whatever it has used.
  * @param load Defaults to the load that this peer has read last.
  */
 export function* withLoad(

@@ -35,7 +35,7 @@ export type Refusal = { readonly site: string; readonly why: string; readonly fa
 export type Offered<T> = Omit<Offer, 'seconds'> & { readonly found: T }
 export type Collected<T> = { readonly offers: Offered<T>[]; readonly refusals: Refusal[] }
 
-/** Asks the sites in rounds, the most promising first, until a round brings an offer. */
+/** Asks the sites in rounds, the most promising first, until a site offers a host for the VM. */
 export function* collectOffers<T>(context: Context, request: Request<T>): Routine<Collected<T>> {
   const { clock } = context.ports
   const { spec } = request

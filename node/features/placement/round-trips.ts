@@ -25,7 +25,10 @@ export function rttMsOf(context: Context, host: PeerId, siteName: string): numbe
   return measured.length === 0 ? undefined : Math.min(...measured)
 }
 
-/** The timeout for a measurement, which is short because an operator waits. A later result serves the next command. */
+/**
+ * The timeout for measuring the round trip to a site, which is short because an operator waits. A later result serves
+ * the next command.
+ */
 const MEASURE_MS = 1_500
 
 /** Connects to the sites that the rules name, if no round trip to them is known. */

@@ -8,15 +8,16 @@ import { withSleep } from './sleep-snapshot.ts'
 import type { Context } from './context.ts'
 
 /**
- * Builds the snapshot in slices. A host that takes no VMs is `closed`, or `draining` while a plan empties it.
+ * Builds the planner's view (snapshot) of this site, and yields between slices of the work. A host that takes no VMs is
+ * `closed`, or `draining` while a plan empties it.
  * @param added Hypothetical hosts to add to the site.
  */
 export function* snapshotting(context: Context, added: readonly Host[] = []): Generator<void, Snapshot> {
   const { state } = context.agreement.site
   const open = Object.values(state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
   const drained = new Set(open.map(({ drains }) => drains))
-  // A host without a sample gets no `published`, so that it is not mistaken for a host of an older release. Each move
-  // checks its destination anyway.
+  // A host whose status sample has not arrived gets no list of abilities (`published`), so that it is not mistaken for
+  // a host of an older release. Each move checks its destination anyway.
   const all = reachableHosts(context).map(({ published, ...host }) =>
     published && (published.abilities ?? context.observation.sample(host.id)) ? { ...host, published } : host,
   )
@@ -28,5 +29,8 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
   })
 }
 
-/** Builds the snapshot without yielding. The first call parses all specs, which blocks the event loop at a large site. */
+/**
+ * Builds the planner's view (snapshot) of this site without yielding. The first call parses all specs, which blocks the
+ * event loop at a large site.
+ */
 export const siteSnapshot = (context: Context): Snapshot => finish(snapshotting(context))

@@ -23,7 +23,8 @@ export function withSleep(context: Context, snapshot: Snapshot): Snapshot {
     return {
       ...host,
       maySleep: record.isTested && isUpgraded && whyStays(host.id) === undefined,
-      // The time also restarts after a sleep that was undone, so that the sleep is not tried again at once.
+      // A host's time awake also restarts after an attempt to sleep was undone, so that the sleep is not tried again at
+      // once.
       awakeMs: Math.max(0, ports.clock.wallMs() - record.sinceMs),
     }
   }

@@ -33,8 +33,8 @@ export type SiteTerms = {
 const CANDIDATE_POINTS = 1e6
 
 /**
- * Returns the points and vetoes for placing a VM. By default it uses the load from the leader's last balancing run. It
- * returns at once if there is nothing to add.
+ * Returns each host's score and any veto against it for placing a VM. By default it uses the load from the leader's
+ * last balancing run. It returns at once if there is nothing to add.
  *
  * @param isNew Whether the VM is new. Only a new VM is refused where it would use the spare capacity for the failure of
  * a host.
@@ -91,8 +91,8 @@ export function* termsFor(
 }
 
 /**
- * Returns the points and vetoes for `vm explain`, which any peer of the site answers. A peer that is not the leader has
- * to read the load first.
+ * Returns the hosts' scores and vetoes for `vm explain`, which any peer of the site answers. A peer that is not the
+ * leader has to read the load first.
  */
 export function* explainedTerms(
   context: Context,

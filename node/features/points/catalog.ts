@@ -115,7 +115,7 @@ export function* findPoints(context: Context, typed: string, snapshots: boolean)
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') refuse(vm.failure)
   const asked = vm.ok ? vm.value.id : splitName(typed).name
   const { missing, points } = yield* askHolders(context, { name: asked, snapshots })
-  // Holders return an empty list to a site without a role, so the missing role is reported here.
+  // Peers list no recovery points to a site that lacks the role to read them, so the missing role is reported here.
   if (vm.ok && points.length === 0)
     refuseIf(lacksRole(context, 'reading recovery points', 'operator', vm.value.siteId))
   const owner = vm.ok ? vm : find('vm', typed, ownersOf(context, points), '')

@@ -70,7 +70,8 @@ function* startClone(
   return yield* startJob(context, { kind: 'copy', subject }, function* (job) {
     const point = yield* getPoint(job)
     const created = yield* createFrom(context, job, point, clone)
-    // The point is released only once the clone has its disks. A stopped clone may not have downloaded them yet.
+    // The recovery point that was cloned is released only once the clone has its disks. A stopped clone may not have
+    // downloaded them yet.
     const hasDisks =
       context.agreement.site.state.vms[created.id]?.wanted === 'running' ||
       context.vms.hasGrantedDisks(created.id)

@@ -134,7 +134,7 @@ function* resolveHere(context: Context, job: Job, found: Found, holder: PeerId):
   const stored = yield* ask(context, holder, 'point.read', { name: found.vm, id: found.id, asStored: true })
   const images = imagesToFetch(stored, undefined)
   usePoint(context, job, stored)
-  // The chains are deleted when the job has ended, unless something else refers to them.
+  // The downloaded base images and deltas are deleted when the job has ended, unless something else refers to them.
   using chains = new DisposableStack()
   chains.defer(() => context.retention.discard(imagesIn(stored)))
   yield* pullImages(context, job, images, otherHolders(context, found))

@@ -108,8 +108,8 @@ function whyMemoryNotLoaded({ ports }: Context, point: Point, vm: SiteVm): Failu
 }
 
 /**
- * Builds the origin of a VM that starts from a point. It leaves out the point's memory, which fits only the VM that it
- * was saved from.
+ * Builds a VM's `origin`, which tells its host to make the disks from a recovery point. It leaves out the point's
+ * memory, which fits only the VM that it was saved from.
  */
 export const originOf = (id: string, point: Point): Origin => ({
   id,

@@ -7,7 +7,10 @@ import { freedBytes } from './host/freed-bytes.ts'
 import { type Holding, imagesIn } from './host/holdings.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The number of earlier and of later snapshots on the same holder with which a snapshot is compared. */
+/**
+ * The number of earlier and of later snapshots on the same holder with which a snapshot is compared to estimate the
+ * space that its deletion would free.
+ */
 const NEIGHBOURS = 8
 /** The timeout for a holder to count the bytes of its snapshots, while an operator waits for the list. */
 const COUNT_MS = 10_000

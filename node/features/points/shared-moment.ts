@@ -24,7 +24,10 @@ import type { Context, Handlers } from './context.ts'
 
 /** The time without a request after which the coordinating peer counts as dead or cut off. */
 const SILENT_MS = 10_000
-/** The intervals at which the hosts are polled. The short interval applies while guests are frozen or held. */
+/**
+ * The intervals at which the hosts are polled during a snapshot of several VMs. The short interval applies while guests
+ * are frozen or paused.
+ */
 const ASK_MS = { held: 10, free: 100 }
 const ABANDONED = failed({ code: 'CANCELLED', what: 'the snapshot of several VMs' })
 
@@ -32,7 +35,10 @@ type Progress = Answer<'point.meet'>
 
 /** One VM's part in a snapshot of several VMs, on that VM's host. */
 export class Member {
-  /** The number of stages that this VM has reached. `#passed` counts the stages that it was allowed to pass. */
+  /**
+   * The number of stages of the joint snapshot, such as freezing and pausing, that this VM has reached. `#passed`
+   * counts the stages that it was allowed to pass.
+   */
   #reached = 0
   #passed = 0
   #go: Done<void> | undefined

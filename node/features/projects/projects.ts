@@ -91,7 +91,10 @@ function* rehearse(context: Context, command: MeshCommand): Routine<MeshState> {
   return next
 }
 
-/** Asks each site what the project uses there. With `awaitsQuota` a site answers once its log has the shown quota. */
+/**
+ * Asks each site what the project uses there. With `awaitsQuota` a site answers only once its log has the quota that is
+ * given in `shown`.
+ */
 function* gatherDetail(context: Context, shown: ProjectView, awaitsQuota = false): Routine<ProjectDetail> {
   const { name, quota } = shown
   const params = { name, ...(awaitsQuota && { awaited: quota }) }

@@ -10,7 +10,7 @@ import { canAsk } from '../../toolkit/lookup.ts'
 import { seesSite } from '../../toolkit/own-rights.ts'
 import type { Handlers } from './context.ts'
 
-/** The timeout allows for a dial over a slow link, and for two years of records. */
+/** The timeout for reading a host's usage allows for a dial over a slow link, and for two years of records. */
 const READ = { timeoutMs: 10_000 }
 const HOSTS_AT_ONCE = 32
 

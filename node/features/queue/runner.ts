@@ -26,7 +26,7 @@ const LOOK_MS = 500
 /** The pause after a failure, which may mean that the mesh's log is unreachable again. */
 const RETRY_MS = 5_000
 
-/** The step that this peer is working on, and the time at which it began. */
+/** The step of a queued command that this peer is working on, and the time at which it began. */
 const currentStep = memory(() => ({ step: '', sinceMs: 0 }))
 
 /** The time on the monotonic clock at which this peer, as the mesh's leader, first saw each open command. */

@@ -97,7 +97,10 @@ export function* depart(context: Context, record: SleepRecord): Routine {
   if (context.isReady()) yield* commitInTurn(context, turn + 1, { to: 'awake', why: fault })
 }
 
-/** Runs all stages up to the commit of `stopping`, which advances the sleep record's version (`turn`). */
+/**
+ * Prepares this host for sleep, up to the commit of the state `stopping`, which advances the sleep record's version
+ * (`turn`).
+ */
 function* prepare(context: Context, record: SleepRecord): Routine {
   const { turn } = record
   const movesVms = openJobs(record)[0]?.does !== 'step'
@@ -106,7 +109,7 @@ function* prepare(context: Context, record: SleepRecord): Routine {
   yield* giveSoleCopies(context, turn)
   yield* commitInTurn(context, turn, { to: 'leaving', phase: 'handing over' })
   yield* poll(DUTIES_MS, () => !isInTurn(context, turn) || dutyOf(context) === undefined, LOOK_MS)
-  // A job or a replica that has ended meanwhile may have left another sole copy.
+  // A job or a replica that has ended meanwhile may have left more data that only this host stores.
   yield* giveSoleCopies(context, turn)
   while (isInTurn(context, turn)) yield* proposeStop(context, turn, yield* arm(context))
 }
@@ -159,7 +162,7 @@ function* proposeStop(context: Context, turn: number, { card, wakers }: Armed): 
     versions: observation.versions(),
     ...(abilities && { abilities: JSON.stringify(abilities) }),
   }
-  // A fresh sample is published, because other peers keep this host's last sample, which must not list a job as
+  // A fresh status sample is published, because other peers keep this host's last sample, which must not list a job as
   // running.
   observation.publishSoon()
   // The result is ignored, because the log shows afterwards whether the entry was committed.
@@ -178,7 +181,7 @@ function* commitInTurn(context: Context, turn: number, change: Change): Routine 
   }
 }
 
-/** Ends the departure if something else has advanced the sleep record, for example `peer wake`. */
+/** Aborts this host's preparation for sleep if something else has advanced the sleep record, for example `peer wake`. */
 function requireTurn(context: Context, turn: number): void {
   if (!isInTurn(context, turn)) refuse({ code: 'CANCELLED', what: 'the sleep' })
 }

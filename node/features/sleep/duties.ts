@@ -19,7 +19,7 @@ export const listing = (words: string, things: readonly string[]): string | unde
 const hasMesh = ({ agreement: { mesh } }: Context): boolean =>
   !mesh.freshness().stale && mesh.contact.missing().length === 0
 
-/** The duties that waiting cannot end, so that a sleep is refused at once. */
+/** The duties of this host towards other peers that waiting cannot end, so that a sleep is refused at once. */
 const BONDS: readonly Duty[] = [
   ({ copies }, self) =>
     listing(

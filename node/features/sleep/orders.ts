@@ -19,7 +19,10 @@ import { signalHere, wakeWithoutLog } from './signals.ts'
 import type { Context, Handlers } from './context.ts'
 import { hostState } from '../../observation/host-status.ts'
 
-/** The timeout of a forwarded order, in which the host reads the log, asks its neighbours twice, and commits. */
+/**
+ * The timeout of a forwarded `peer sleep` or `peer wake`, in which the host reads the log, asks its neighbours twice,
+ * and commits.
+ */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS
 
 type Order = CallOf<'peer.wake'>

@@ -91,7 +91,7 @@ export function* wakeWithoutLog(context: Context, host: PeerId): Routine<{ job: 
   return yield* startJob(context, { kind: 'wake', subject: peer }, function* (job) {
     const signals = new Signals(context, host)
     const endMs = clock.nowMs() + timeoutMsOf(context, host)
-    // A cancel must end the job at once. Otherwise the next order would join the cancelled job.
+    // A cancel must end the job at once. Otherwise the next `peer wake` would join the cancelled job.
     const cancel = yield* spawn(suspend<Event>((resume) => job.signal.addEventListener('abort', resume)))
     job.phase('waking')
     for (;;) {

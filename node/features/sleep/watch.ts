@@ -43,8 +43,8 @@ type Seen = { readonly turn: number; readonly sinceMs: number; readonly signals:
 
 const seenBy = memory(() => new Map<PeerId, Seen>())
 /**
- * This peer's own sleep state in memory. `departureTurn` is the version of its sleep record at which its last departure
- * began.
+ * This peer's own sleep state in memory. `departureTurn` is the version of its sleep record at which it last began to
+ * prepare for sleep.
  */
 const ownPart = memory(() => ({ departureTurn: -1, hasWokenAll: false }))
 
@@ -90,8 +90,9 @@ export const SLEEP_LOOPS: readonly Loop<Context>[] = [
 ]
 
 /**
- * Returns the loop key of a departure that has yet to begin. The key is the record's version, so that a cancelled
- * departure that still waits for a data transfer does not block the next departure.
+ * Returns a loop key if this host has yet to begin its preparation for sleep (its departure). The key is the sleep
+ * record's version, so that a cancelled departure that still waits for a data transfer does not block the next
+ * departure.
  */
 function newDeparture(context: Context): string[] {
   const own = recordOf(context, context.config.identity.peer)

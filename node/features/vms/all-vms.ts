@@ -19,7 +19,10 @@ import { refreshReplicas } from '../../toolkit/fresh-load.ts'
 import { showVms, vmViewer } from './list.ts'
 import type { Context, Handlers } from './context.ts'
 
-/** The time for which an answer is cached, which equals the lifetime of a sample. An answer with 1,000 VMs has 300 KB. */
+/**
+ * The time for which another peer's answer with its list of VMs is cached, which equals the lifetime of a gossiped host
+ * sample. An answer with 1,000 VMs has 300 KB.
+ */
 const MORE_MS = 10_000
 /** The time that a list waits for answers: two round trips over a slow link, and one page at 5 Mbit/s. */
 const WAIT_MS = 2_000
@@ -92,7 +95,10 @@ function cutSites({ agreement, config, observation }: Context): Source[] {
   })
 }
 
-/** Refreshes the outdated answers. It waits only for the sources whose last answer is too old to be shown. */
+/**
+ * Fetches again the outdated VM lists of other hosts and sites. It waits only for the sources whose last answer is too
+ * old to be shown.
+ */
 function* refresh(context: Context, sources: readonly Source[]): Routine {
   const { observation } = context
   const ageOf = ({ id }: Source): number => observation.moreVms(id)?.ageMs ?? Infinity
@@ -114,8 +120,8 @@ function* fetchShared(context: Context, source: Source): Routine {
 }
 
 /**
- * Fetches all pages from a source. If a page fails, the source's previous answer is kept, because that answer is
- * complete.
+ * Fetches all pages of the VM list from a source, which is a host or a site. If a page fails, the source's previous
+ * answer is kept, because that answer is complete.
  */
 function* fetchPages(context: Context, { id, of, peer }: Source): Routine {
   const vms: ReportedVm[] = []

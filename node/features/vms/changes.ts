@@ -79,7 +79,7 @@ export const VM_CHANGES = {
     const { agreement } = context
     const { params } = call
     const { id, spec } = yield* atSite(context, call)
-    // This peer checks the level too, because the leader may be the older peer.
+    // This peer checks the site's feature level too, because the leader may run an older release that lacks this check.
     if (Object.hasOwn(params.changes, 'disks') || params.ifPluggable) refuseIf(agreement.site.lacks(POINTS))
     const byId = withParams(call, { name: id })
     const forwarded = yield* answerOf<Changed | void>(committedAtLeader(context, byId))

@@ -266,7 +266,8 @@ export function imageNamed(images: Catalog, name: string, foreign: readonly Site
 
 /**
  * Advises importing a name of the form `NAME:VERSION` first. Only the flag `--image` of `vm create` looks such a name
- * up in the catalog. A file must name an imported image, so that all its VMs get the same image.
+ * up in the catalog of downloadable images (`godwit image catalog`). A spec file must name an imported image, so that
+ * all its VMs get the same image.
  */
 const catalogAdvice = (name: string): object | false =>
   /^[\w-]+:[\w.-]+$/.test(name) && {

@@ -27,7 +27,8 @@ export function* cancelForLostSource(context: Context, vm: SiteVm): Routine {
   // A move to a host of this site needs no cancel, because the log entry of the failover or deletion ends it.
   if (move === undefined || site.state.hosts[move.host] !== undefined) return
   refuseIf(site.lacks(TRANSITIONS) ?? mesh.lacks(TRANSITIONS))
-  // Only the source knows in which generation it has offered the VM, so the cancel entries name no generation.
+  // Only the source knows in which generation of the log it has offered the VM, so the cancel entries name no
+  // generation.
   const terms = { m: move.m, vm: id, epoch, why: WHY, host: move.host }
   const isInSite = move.to === config.identity.site
   if (!isInSite) yield* proposeMesh(context, { kind: 'move-cancel', ...terms, ...onlyIn(mesh, 0) })

@@ -84,7 +84,10 @@ export const VM_POWER = {
     onGuest(context, call, 'resumed', (vm) => waitFor((done) => context.vms.power.resume(vm, done))),
 } satisfies Handlers
 
-/** Like `atHost`, but checks the forwarded answer: an older peer reports success as soon as it has recorded the command. */
+/**
+ * Forwards a power command to the VM's host like `atHost`, and checks the answer, because a peer of an older release
+ * reports success as soon as it has recorded the command.
+ */
 function* confirmedAtHost(context: Context, call: Call<{ name: string }>, wanted: Wanted): Routine<SiteVm> {
   const vmOrAnswer = yield* answerOf<SiteVm | VmView>(atHost(context, call))
   if (!('state' in vmOrAnswer)) return vmOrAnswer
@@ -104,8 +107,8 @@ function* checkBar(context: Context, vm: SiteVm): Routine {
 }
 
 /**
- * Refuses to start a VM while its twin runs. Other sites are asked only if some site has reported a twin, so that
- * ordinary starts do not wait for them.
+ * Refuses to start a VM while its twin (the same machine under another VM id, such as a fork) runs. Other sites are
+ * asked only if some site has reported a twin, so that ordinary starts do not wait for them.
  */
 function* checkTwins(context: Context, vm: SiteVm): Routine {
   const hasTwin = reportedVms(context).some(({ id }) => id !== vm.id && isSameMachine(id, vm.id))

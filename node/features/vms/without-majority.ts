@@ -24,14 +24,20 @@ const UNANSWERED = new Set<Code>([
   'OUTCOME_UNKNOWN',
   'PEER_UNREACHABLE',
 ])
-/** The time to wait for an armed VM to be disarmed. With a majority that happens sooner, even across an election. */
+/**
+ * The time to wait until a VM's automatic takeover by its standby is turned off. With a majority that happens sooner,
+ * even across an election.
+ */
 const DISARM_MS = 3_000
 /** The timeout for unfreezing a guest. Lifting its fence and dropping its standby copy take less. */
 const THAW_MS = 10_000
 
 type Want = Pick<Wish, 'kill' | 'wanted'>
 
-/** Commits a VM's desired state. If no leader answers, the VM's own host stores that state locally as a wish. */
+/**
+ * Commits a VM's desired state. If no leader answers, the VM's own host stores that state locally (as a `wish`), and
+ * obeys it.
+ */
 export function* recordWanted(
   context: Context,
   vm: SiteVm,
@@ -49,7 +55,10 @@ export function* recordWanted(
   refuse(context.pairs.host.isWaiting(vm.id) ? waits(context, vm) : outcome.failure)
 }
 
-/** Fails if the VM is armed and keeps waiting for its site. With `force` the operator ends that wait, which is unsafe. */
+/**
+ * Fails if the VM's standby may still take it over automatically, so that the VM keeps waiting for its site. With
+ * `force` the operator ends that wait, which is unsafe.
+ */
 export function* waitUntilReleased(context: Context, vm: SiteVm, force = false): Routine {
   const { host } = context.pairs
   if (!host.isWaiting(vm.id)) return

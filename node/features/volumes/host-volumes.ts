@@ -362,8 +362,8 @@ export class HostVolumes {
   }
 
   /**
-   * Downloads a volume's image and records it on the shelf. An image that was captured here needs the download too,
-   * because a capture stores only what the guest has changed.
+   * Downloads a volume's image and records it on the shelf, this host's list of the unattached volumes that it stores.
+   * An image that was captured here needs the download too, because a capture stores only what the guest has changed.
    */
   *#shelve(
     { lostWith: _lost, standby: _standby, ...record }: VolumeRecord,
@@ -382,8 +382,8 @@ export class HostVolumes {
   }
 
   /**
-   * Whether this host must keep a shelved image. That includes the time in which a command that names this host may
-   * still be committed.
+   * Whether this host must keep the image that it stores for an unattached volume. That includes the time in which a
+   * command that names this host may still be committed.
    */
   #isNeeded({ image, isSecond, volume: { name } }: Shelved): boolean {
     const { agreement, reaches, self } = this.#ports
@@ -393,7 +393,8 @@ export class HostVolumes {
       const mayBeLast =
         host !== undefined && (host === self || isRemoved(agreement.mesh.state, host) || !reaches(host))
       if (mayBeLast || this.#isNextHost(record) || this.#isSecondHost(record)) return true
-      // Each restart drains this host for a moment, so a drain does not drop a second copy.
+      // Each restart drains this host for a moment, so a drain does not drop this host's spare copy of another host's
+      // volume.
       if (isSecond && !this.#stays(self)) return true
     }
     const holder = holderOf(agreement.site.state, name)
@@ -424,8 +425,8 @@ export class HostVolumes {
       state.volumes?.some(
         ({ content, name }) => content?.image === image && name.startsWith(volume.name.slice(0, 50)),
       )
-    // A second copy is never presented to the log: its volume may have been attached or deleted while this host was
-    // away.
+    // A spare copy of another host's volume is never added to a recovered log: its volume may have been attached or
+    // deleted while this host was away.
     if (item.generation !== generation && !isKnown && !item.isSecond) {
       yield* proposeSite(this.#ports, { kind: 'volume-present', volume, host: self })
       return

@@ -8,8 +8,8 @@ import { type Routine, waitFor } from '../../base/routine.ts'
 import { volumeRecord } from '../../state/volume-record.ts'
 
 /**
- * A volume on the shelf. `generation` is the generation of the site's log when the log last had the volume. `isSecond`
- * marks a second copy: the log names another host for the volume.
+ * The record of an unattached volume whose image this host stores. `generation` is the generation of the site's log
+ * when the log last had the volume. `isSecond` marks a second copy: the log names another host for the volume.
  */
 const shape = record({
   volume: volumeRecord,

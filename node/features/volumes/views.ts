@@ -74,8 +74,8 @@ function wayBackTo(context: Context, record: VolumeRecord): string {
   const standby = storingStandby(context, record)
   if (standby) return `; it is free once ${standby} has stored it from its copy`
   if (lostWith === undefined || state.vms[lostWith.vm] !== undefined) return ''
-  // The data may be under another name: the host freed the volume in entries that a recovered log lacks, and presented
-  // it again while its name was taken.
+  // The data may be under another name: the host freed the volume in entries that a recovered log lacks, and added it
+  // to that log again while its name was taken.
   const found = foundFor(state, record).join(' or ')
   const onHost = found && `; its data may be in the volume ${found}`
   return `${onHost}; a standby or replica may have it: godwit vm points ${lostWith.vm}`

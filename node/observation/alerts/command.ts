@@ -15,7 +15,7 @@ const TEXT_LENGTH_MAX = 8_192
 export const command = (argv: readonly string[]): AlertTarget =>
   targetOf('alerts.command', async (message) => {
     const env = {
-      // Pass the web settings on, in case the program posts the alert itself.
+      // Pass the environment variables for proxies and certificates on, in case the program posts the alert itself.
       ...webSettings(),
       GODWIT_ALERT_TEXT: linesOf(message).join('\n').slice(0, TEXT_LENGTH_MAX),
     }

@@ -25,8 +25,8 @@ export type Schedule = { readonly open: Map<string, Open>; sentMs: readonly numb
 /** How long a condition must be gone before it is resolved, so that a flapping peer or link causes only one alert. */
 const CALM_MS = 5 * 60_000
 /**
- * The time after which a peer assumes that the reporter has sent an alert. It is somewhat longer than it takes to
- * notice that the reporter is gone.
+ * The time after which a peer assumes that the reporter, the peer that sends its site's alerts, has sent an alert. It
+ * is somewhat longer than it takes to notice that the reporter is gone.
  */
 const OTHERS_MS = 2 * 60_000
 const HOUR_MS = 3_600_000

@@ -7,7 +7,10 @@ import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { bytes, integer, list, record, text } from '../../../protocols/shape.ts'
 import { MEASURES, type Subject, type Tier, type Values } from '../../rpc/history-tiers.ts'
 
-/** A block. For each subject, `series` has all steps of the first measure, then all steps of the second, and so on. */
+/**
+ * One record of the load history. For each host or VM, `series` has all time steps of the first measure, then all steps
+ * of the second, and so on.
+ */
 export type Block = { readonly startMs: number; readonly series: Map<Subject, Float32Array> }
 
 /** The size limit of a block. A day of hourly values for all VMs that a site may have takes 3 MiB. */

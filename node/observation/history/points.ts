@@ -18,7 +18,7 @@ export type Query = {
 export type Series = Partial<Record<Measure, Float64Array>>
 export type Points = ReadonlyMap<Subject, Series>
 
-/** Returns the step of the finest tier that reaches back by `spanMs`. */
+/** Returns the finest time resolution of the load history that reaches back by `spanMs`. */
 export const finestStepMs = (spanMs: number): number =>
   (TIERS.find((tier) => reachMs(tier) >= spanMs) ?? TIERS[TIERS.length - 1] ?? TIERS[0]).stepMs
 
@@ -44,7 +44,7 @@ export class PointsReader {
   readonly #query: Query
   readonly #sums = new Map<Subject, Series>()
   readonly #weights = new Map<Subject, Series>()
-  /** The time up to which coarser tiers have supplied values. */
+  /** The time up to which the history's coarser resolutions (tiers) have supplied values. */
   #coveredMs = Number.NEGATIVE_INFINITY
   #untilMs = Number.NEGATIVE_INFINITY
   #tier: Tier | undefined

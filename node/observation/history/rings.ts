@@ -51,7 +51,7 @@ export const newRings = (starts: (tier: Tier) => readonly number[]): Rings => ({
  */
 const GAP_MS = 5 * 60_000
 
-/** Whether `resume` is due before the next reading. */
+/** Returns whether `resume` must load blocks from disk before the next reading, as after a start or a jump of the clock. */
 export const isElsewhere = ({ lastMs }: Rings, atMs: number): boolean =>
   lastMs === undefined || atMs - lastMs > GAP_MS || atMs < lastMs - GAP_MS
 
@@ -90,7 +90,7 @@ export function resume(
     for (let at = block.startMs; at < block.startMs + tier.blockMs; at += tier.stepMs)
       average(state, 1, at, valuesAt(block, tier, at), atMs, effects)
   }
-  // Close the steps that ended while the peer was not running.
+  // Store the means of the time steps that ended while the peer was not running.
   for (const [index, { stepMs = atMs, tier }] of state.rings.entries())
     if (stepMs + tier.stepMs <= atMs) close(state, index, atMs, effects)
   return [...flushed, ...effects]

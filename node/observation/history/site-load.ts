@@ -3,7 +3,10 @@ import type { Load, Size } from '../../placement/planner/snapshot.ts'
 import type { Measure } from '../../rpc/history-tiers.ts'
 
 export const LOAD_MEASURES = ['cpu', 'steal', 'memory', 'diskRead', 'diskWritten'] as const
-/** The greatest age of a host's newest value. Older load says too little about the host's spare capacity. */
+/**
+ * The greatest age of its newest load value at which a host counts as measured. Older load says too little about the
+ * host's spare capacity.
+ */
 const MEASURED_MS = 15 * 60_000
 /**
  * The most values that may be missing at the end of a host's history, which matters with short steps. With more

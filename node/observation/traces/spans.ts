@@ -112,8 +112,8 @@ function rootOf(subject: string): Pick<Span, 'parentId' | 'spanId' | 'traceId'> 
 const placeOf = (fleet: MeshFleet): string => `${candidateOf(fleet)?.number} ${fleet.wave}`
 
 /**
- * Returns the key of a revision's trace. The hash of its file is unique, because the file names the mesh, the fleet and
- * the number.
+ * Returns the key of a revision's trace. The hash of the revision's file is unique, because the file names the mesh,
+ * the fleet and the revision's number.
  */
 const subjectOf = ({ file }: ListedRevision): string => file.image
 

@@ -90,8 +90,8 @@ export class Board {
   }
 
   /**
-   * Whether a goal other than `hosts` may move the piece. A piece that the plan moves anyway may get another
-   * destination.
+   * Whether the piece may move for a goal other than `hosts`, which places the VMs that need a host. A piece that the
+   * plan moves anyway may get another destination.
    */
   isFree(piece: Piece, restMs = this.policy.restMs): boolean {
     if (piece.host?.state !== 'awake') return false

@@ -1,6 +1,6 @@
 /**
- * Finds a host for each of several pieces, by backtracking. Sums of free capacity cannot prove that the pieces fit,
- * because a VM is not split between hosts.
+ * Finds a host for each of several pieces (VMs, or sets of VMs that move together), by backtracking. Sums of free
+ * capacity cannot prove that the pieces fit, because a VM is not split between hosts.
  */
 import type { Board } from './board.ts'
 import { type Host, type Piece, ranked, SIZE_KEYS, sum, total } from './pieces.ts'
@@ -23,8 +23,8 @@ const WORK_MAX = 500_000
 const COMPARED_MAX = 8
 
 /**
- * Finds hosts for all pieces and leaves their moves on the board's trail. If that fails, returns false and leaves no
- * moves.
+ * Finds hosts for all pieces and leaves their moves in `board.trail`, the list of tentative moves. If that fails,
+ * returns false and leaves no moves.
  */
 export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): Search<boolean> {
   const mark = board.trail.length

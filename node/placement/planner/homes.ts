@@ -1,6 +1,6 @@
 /**
- * Pursues the goals `hosts` and `rules`: finds a host for each piece that has none, or may not stay on its host. A host
- * is woken only if that helps.
+ * Pursues the goals `hosts` and `rules`: finds a host for each piece (a VM, or VMs that move together) that has none,
+ * or may not stay on its host. A host is woken only if that helps.
  */
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Board } from './board.ts'
@@ -59,8 +59,8 @@ function* keepingSpare(board: Board, piece: Piece, guard: Guard): Search<Piece[]
 }
 
 /**
- * Repeats an attempt with more hosts awake, while that leaves fewer pieces stranded. The moves of the best attempt stay
- * on the trail.
+ * Repeats an attempt with more hosts awake, while that leaves fewer pieces without a host. The moves of the best
+ * attempt stay on the board as tentative moves.
  */
 function* waking(board: Board, goal: Goal, attempt: () => Search<Piece[]>): Search<Piece[]> {
   const mark = board.trail.length

@@ -51,8 +51,8 @@ export function* savePower(board: Board): Search {
 }
 
 /**
- * Whether a host is measured and has been awake long enough. A host that was just woken neither sleeps nor takes the
- * VMs of a host that will sleep.
+ * Whether a host's recent load is known and the host has been awake long enough. A host that was just woken neither
+ * sleeps nor takes the VMs of a host that will sleep.
  */
 const isSettled = ({ policy, snapshot }: Board, { given }: Host): boolean =>
   given.state === 'awake' &&

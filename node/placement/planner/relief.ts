@@ -138,8 +138,8 @@ export function* followPreferences(board: Board): Search {
 }
 
 /**
- * Makes the most profitable offer that is possible, and leaves its moves on the trail. Among offers that differ only by
- * noise, the first wins.
+ * Makes the most profitable of the offered moves and swaps that is possible, and leaves it on the board as tentative.
+ * Among offers that differ only by noise, the first wins.
  */
 function* takeBest(board: Board, offers: readonly Offer[]): Search<Offer | undefined> {
   let guard: Guard | undefined

@@ -1,14 +1,14 @@
 /**
- * Fits pieces onto hosts whose free capacity is enough in sum, but fragmented. It overfills the hosts, and then moves
- * and swaps until nothing overflows. An overflow that stays weighs more with each round, which leads out of dead ends
- * (Morris, "The breakout method", 1993).
+ * Fits pieces (VMs, or sets of VMs that move together) onto hosts whose free capacity is enough in sum, but fragmented.
+ * It overfills the hosts, and then moves and swaps until nothing overflows. An overflow that stays weighs more with
+ * each round, which leads out of dead ends (Morris, "The breakout method", 1993).
  */
 import type { Board } from './board.ts'
 import { type Host, NO_SIZE, type Piece, ranked, SIZE_KEYS } from './pieces.ts'
 import type { Size } from './snapshot.ts'
 import type { Search } from './work.ts'
 
-/** The most evaluations for one attempt. */
+/** The most evaluations (the planner's unit of work) for one attempt to repack the hosts. */
 const WORK_MAX = 400_000
 /**
  * The least penalty for any overflow, as a share of a host. MOVE_SHARE is the penalty for taking a piece from its
@@ -18,8 +18,8 @@ const OVERFLOW_MIN = 0.02
 const MOVE_SHARE = 0.02
 
 /**
- * Repacks the awake hosts to fit the pieces, and leaves the moves on the trail. The moves do not fit in that order, so
- * the caller must find an order with `board.route()`.
+ * Repacks the awake hosts to fit the pieces, and leaves the moves on the board as tentative moves. The moves do not fit
+ * in that order, so the caller must find an order with `board.route()`.
  */
 export function* repack(
   board: Board,

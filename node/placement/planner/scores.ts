@@ -1,4 +1,7 @@
-/** Rates a host as the destination of one piece, with either a refusal or a score in points. */
+/**
+ * Rates a host as the destination of one piece (a VM, or VMs that move together), with either a refusal or a score in
+ * points.
+ */
 import type { Words } from '../../../protocols/phrases.ts'
 import { CAPACITY } from '../../state/capacity.ts'
 import type { Board } from './board.ts'

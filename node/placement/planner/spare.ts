@@ -85,8 +85,8 @@ function* stillShort(board: Board, hosts: readonly Host[]): Search<Host[]> {
 }
 
 /**
- * Frees capacity on one other host by moving its smallest pieces away. The moves stay on the trail only if all VMs of
- * `lost` then fit on other hosts.
+ * Frees capacity on one other host by moving its smallest pieces away. These tentative moves are kept only if all VMs
+ * of `lost` then fit on other hosts.
  */
 function* shuffle(board: Board, lost: Host): Search<boolean> {
   lost.state = 'lost'

@@ -1,4 +1,7 @@
-/** Evaluates the ties `apart` and `together` for one piece on one host, given where the group's other members are. */
+/**
+ * Evaluates the ties `apart` and `together` for one piece (a VM, or VMs that move together) on one host, given where
+ * the group's other members are.
+ */
 import { listed } from '../../base/text.ts'
 import { type Group, type Host, type Piece, placeOf, sum } from './pieces.ts'
 

@@ -11,7 +11,7 @@ import type { SnapshotVm } from '../planner/snapshot.ts'
 import { movesIn } from './advice.ts'
 import { policyOf } from './site-policy.ts'
 
-/** The time for which a move counts against the budget, and a failure against its destination. */
+/** The time for which a move counts against the site's daily budget of moves, and a failure against its destination. */
 const DAY_MS = 86_400_000
 const PAUSE_MS_MAX = DAY_MS / 4
 

@@ -6,7 +6,10 @@ import { z } from 'zod'
 import { clean } from '../../base/text.ts'
 import type { Snapshot, SnapshotVm } from '../planner/snapshot.ts'
 
-/** The timeout of the program. `vm create` waits for the program, and has two seconds in total. */
+/**
+ * The timeout of the administrator's placement program. `vm create` waits for the program, and has two seconds in
+ * total.
+ */
 export const PROGRAM_MS = 1_000
 /** The size limit of the program's output: a few thousand entries, which are validated within a few ms. */
 export const PROGRAM_BYTES_MAX = 256 * 1024
@@ -15,7 +18,10 @@ export const PROGRAM_BYTES_MAX = 256 * 1024
 export type PlacementProgram = (input: string, done: (result: ProgramResult) => void) => void
 export type ProgramResult = { output: string } | { fault: string }
 
-/** The names of the host and VM that an entry is about. An entry without `vm` applies to all VMs. */
+/**
+ * The names of the host and VM that a score or veto of the placement program is about. An entry without `vm` applies to
+ * all VMs.
+ */
 const place = { host: z.string(), vm: z.string().optional() }
 const answer = z.strictObject({
   scores: z.array(z.strictObject({ ...place, points: z.number().min(-1_000).max(1_000) })).default([]),

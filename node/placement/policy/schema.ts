@@ -56,8 +56,8 @@ const toggle = z
 type Thresholds = Partial<Record<'notice' | 'move' | 'wake', string | undefined>>
 
 /**
- * Returns the three load thresholds. The default of an unwritten threshold is adjusted to stay in order with the
- * written thresholds.
+ * Returns the three load thresholds. The default of a threshold that the policy omits is adjusted to stay in order with
+ * the thresholds that it sets.
  */
 export function thresholdsOf(written: Thresholds = {}): Record<`${keyof Thresholds}Above`, number> {
   const [notice, move, wake] = [written.notice, written.move, written.wake].map((each) =>

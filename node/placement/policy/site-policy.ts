@@ -34,8 +34,8 @@ const STEP_MS_MAX = 300_000
 /** The most values in one load series. The planner's work grows with this number. */
 const VALUES_MAX = 288
 /**
- * If `lasts` is below `belowMs`, the other delays default to a multiple of `lasts`. An operator who wants load judged
- * so quickly does not want long delays elsewhere.
+ * If the policy's `lasts`, the time after which load counts as sustained, is below `belowMs`, the other delays default
+ * to a multiple of `lasts`. An operator who wants load judged so quickly does not want long delays elsewhere.
  */
 const QUICK = { belowMs: 300_000, times: 4 }
 const CHEAPEST_HOURS = 6
@@ -60,7 +60,8 @@ export function resolved(written: WrittenPolicy): SitePolicy {
   const lastsMs = lasts ?? Math.min(DEFAULT_POLICY.lastsMs, window ?? Infinity)
   const quickMs = lastsMs < QUICK.belowMs ? QUICK.times * lastsMs : undefined
   const sleepAfterMs = sleepAfter ?? quickMs ?? DEFAULT_POLICY.sleepAfterMs
-  // Choose the step so that each judged period has at least two values if possible, and always fits into one series.
+  // Choose the time step so that each period over which load is judged has at least two values if possible, and always
+  // fits into one series.
   const judged = sleep ? [lastsMs, sleepAfterMs] : [lastsMs]
   const steps = Math.max(
     Math.floor(Math.min(...judged) / 2 / STEP_MS_MIN),
@@ -149,6 +150,7 @@ export function isOpen({ hours, prices }: SitePolicy, at: () => WallTime): boole
   const today = Array.from({ length: 24 }, (_, hour) => priceAt(prices, { day: now.day, minute: hour * 60 }))
   const price = priceAt(prices, now)
   const cheaper = today.filter((each) => each < price).length
-  // The day's highest price does not count as cheap, so a tariff with four cheap hours does not open the other twenty.
+  // The day's highest price does not count as cheap, so a tariff with four cheap hours does not allow automatic steps
+  // in the other twenty.
   return cheaper === 0 || (cheaper < CHEAPEST_HOURS && price < Math.max(...today))
 }

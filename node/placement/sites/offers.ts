@@ -40,8 +40,8 @@ export type Scored = {
 }
 
 /**
- * The number of sites that are asked in the first round. Each costs a dial and three requests over a slow link, while
- * an operator waits.
+ * The number of sites that are asked for a host in the first round. Each costs a dial and three requests over a slow
+ * link, while an operator waits.
  */
 const SITES_AT_ONCE = 4
 /** The planner prices bytes on a LAN. A slower link counts as the bytes that 1 Gbit/s carries in the same time. */

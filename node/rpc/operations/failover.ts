@@ -61,7 +61,7 @@ export const FAILOVER_QUESTIONS = {
           dependsOn: z.array(z.string().max(256)).max(256).optional(),
           /** The time since the answering peer last heard from the VM's host. */
           silentMs: z.number().min(0).optional(),
-          /** The standby of a VM that is armed. */
+          /** The standby of a VM that is armed for automatic failover. */
           armedAt: peer.optional(),
         })
         .optional(),
@@ -77,8 +77,8 @@ export const FAILOVER_QUESTIONS = {
         })
         .optional(),
       /**
-       * Present if the answering peer could start a new generation without the VM's host. It is the log index from
-       * which that generation would start.
+       * Present if the answering peer could recover the site's Raft group as a new generation without the VM's host. It
+       * is the log index from which that generation would start.
        */
       recoversFrom: z.number().optional(),
     }),

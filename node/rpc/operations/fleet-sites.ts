@@ -65,7 +65,7 @@ const hostProgress = z.object({
   revision: z.number(),
   /** Whether the host is trying out a revision, or uses something other than its last stable revision. */
   isUnkept: z.boolean().optional(),
-  /** Whether the host must restart its peer to keep the revision. */
+  /** Whether the host must restart its peer to keep the fleet revision that it is trying out. */
   holdsLevel: z.boolean().optional(),
 })
 export type HostProgress = z.infer<typeof hostProgress>

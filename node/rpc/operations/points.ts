@@ -158,7 +158,7 @@ const summary = z.object({
   hasMemory: z.boolean().optional(),
   bytes: z.number(),
   role: z.string().max(16),
-  /** Whether this holder stores the point as deltas, and has yet to resolve it. */
+  /** Whether this holder stores the point as deltas, and has yet to hash them into whole images. */
   hasChains: z.boolean().optional(),
 })
 export type Summary = z.infer<typeof summary>
@@ -174,9 +174,9 @@ export const POINT_QUESTIONS = {
     askers: 'mesh',
   },
   /**
-   * Returns a recovery point. A point with deltas is resolved first, unless `asStored` is set. The answer is BUSY until
-   * that has ended, so the caller retries. The answer is DISK_DAMAGED if the peer has lost blocks that resolving needs,
-   * unless `evenDamaged` is set.
+   * Returns a recovery point. A point with deltas is first resolved (hashed into whole images), unless `asStored` is
+   * set. The answer is BUSY until that has ended, so the caller retries. The answer is DISK_DAMAGED if the peer has
+   * lost blocks that resolving needs, unless `evenDamaged` is set.
    */
   'point.read': {
     params: z.strictObject({

@@ -41,7 +41,7 @@ export const REPLICAS = {
 
 export const REPLICA_QUESTIONS = {
   /**
-   * Asks a peer of a limited site to prove that it has the images of a recovery point that it has offered
+   * Asks a peer of a site with limited rights to prove that it has the images of a recovery point that it has offered
    * (node/features/points/proofs.ts).
    */
   'point.prove': {

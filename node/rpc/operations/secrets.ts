@@ -37,13 +37,13 @@ const addsRecipient = {
 
 export const SECRET_QUESTIONS = {
   /**
-   * Adds a host of this site to an envelope's recipients. The answer has no envelope if the answering host is not a
-   * recipient itself.
+   * Adds a host of this site to the recipients of an envelope of sealed secrets. The answer has no envelope if the
+   * answering host is not a recipient itself.
    */
   'secrets.share': { ...addsRecipient, askers: 'site' },
   /**
-   * Asks a host of the escrow site to add a spare to an envelope's recipients. It does so only if its site has made the
-   * spare's token.
+   * Asks a host of the site that keeps sealed secrets in escrow to add a spare host to their recipients. It does so
+   * only if its site has made the spare's token.
    */
   'secrets.hand-over': { ...addsRecipient, askers: 'mesh' },
   /** Fails unless this host can open the secrets of a VM that is to move here. */

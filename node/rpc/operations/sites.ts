@@ -109,8 +109,8 @@ export const SITE_QUESTIONS = {
     changes: true,
   },
   /**
-   * Returns the capacity, points and power price of a host of this site, as a candidate for a VM with these rules.
-   * `host` is a name or an id.
+   * Returns the capacity, preference score and power price of a host of this site, as a candidate for a VM with these
+   * rules. `host` is a name or an id.
    */
   'site.offer': {
     params: z.strictObject({

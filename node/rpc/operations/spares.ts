@@ -24,7 +24,8 @@ export const SPARE_OPERATIONS = {
       force: flag,
       dryRun: flag,
       sponsor,
-      // The token expires within days, because its list of the data that will be lost is true only at its creation.
+      // A spare host's join token expires within days, because its list of the data that will be lost is true only at
+      // its creation.
       expiryMs: z
         .int()
         .min(1_000)

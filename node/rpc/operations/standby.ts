@@ -16,7 +16,7 @@ const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
 export const PAIR_QUESTIONS = {
   /**
    * Renews leases: the standby will take over none of the confirmed VMs within TAKE_MS. `isStopping` means that the
-   * standby's peer is stopping, and waits for the VMs to be disarmed.
+   * standby's peer is stopping, and waits for the automatic failover of the VMs to be disarmed.
    */
   'pair.renew': {
     params: z.strictObject({ leases: z.array(terms).max(SITE_VMS_MAX) }),

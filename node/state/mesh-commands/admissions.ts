@@ -200,7 +200,8 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
     Object.assign(token, { state: 'used', usedBy: peer }, founds && { founds })
     return again(known)
   }
-  // A member is refused, because joining again would quarantine its log of this mesh, which may be the only copy.
+  // A peer that is already in the mesh is refused, because joining again would quarantine its log of this mesh, which
+  // may be the only copy.
   if (known !== undefined) {
     return failed({
       code: 'ILLEGAL_STATE',
@@ -216,8 +217,8 @@ function admit(state: MeshState, command: Admit, { level }: At): Outcome<Admissi
 
   const site = siteNamed(state, siteName)
   const isLimited = token.limited ?? state.newSites !== undefined
-  // A limited token must not enter just any existing site: the joining peer chooses the site's name, and would get that
-  // site's rights.
+  // A token for a site with limited rights must not admit a peer to just any existing site: the joining peer chooses
+  // the site's name, and would get that site's rights.
   if (site !== undefined && isLimited && (token.siteName === '' || (token.limited === true && !site.limits)))
     return refuse('not-new')
   // The joining peer may hold VMs of a removed site. They belong to that site's id, which only this peer can bring
@@ -275,7 +276,8 @@ function admitSpare(state: MeshState, command: Admit, token: Token): Outcome<Adm
   const spare = state.spares?.[token.id]
   const host = state.peers[spare?.host ?? '']
   const issuer = state.peers[token.issuer]
-  // The host is missing if an operator has removed it, or another spare has already replaced it.
+  // The host that the spare is to replace is missing if an operator has removed it, or another spare has already
+  // replaced it.
   if (spare === undefined || host === undefined || issuer === undefined)
     return failed({ code: 'TOKEN_REFUSED', why: 'revoked' })
   if (hasPeer(state, host.site, (each) => each.name === peerName && each !== host))

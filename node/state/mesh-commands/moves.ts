@@ -72,14 +72,17 @@ export const MOVES = {
     host: peerId,
     disks,
     offered,
-    /** The desired power state, which replaces the intent's if the VM was started or stopped while its move waited. */
+    /**
+     * The desired power state, which replaces the state in `move-intend` if the VM was started or stopped while its
+     * move waited.
+     */
     wanted: since(STOPS_WHILE_WAITING, optional(wanted)),
   })({
     by: itself('host'),
     uncommitted: 'dropped',
     apply(state, command) {
       const move = state.moves[command.vm]
-      // The same host may repeat its take, because it may not have received the answer.
+      // The same host may repeat its `move-take`, because it may not have received the answer.
       if (move?.m === command.m && move.state === 'taken' && move.host === command.host) return ok(undefined)
       if (move?.m !== command.m || move.state !== 'intended') return cancelled(command.vm, move)
       if (move.host !== command.host) {
@@ -141,8 +144,8 @@ export const MOVES = {
       if (isUncertain(state, said, destination)) {
         if (!force)
           return failed({ code: 'UNCERTAIN', vm: known?.name ?? vm, group: 'mesh', host: destination ?? '' })
-        // The new epoch is above any epoch that a lost take gave, so the destination's copy of the VM ends as soon as
-        // its host learns the new epoch.
+        // The new epoch is above any epoch that a `move-take` lost in a recovery gave, so the destination's copy of the
+        // VM ends as soon as its host learns the new epoch.
         state.homes[vm] = { site: home.site, epoch: nextHome(home.epoch, generationOf(state)), unsafe: true }
       }
       if (known !== undefined) Object.assign(known, { state: 'cancelled', why, spec: '' })

@@ -148,7 +148,7 @@ function refusesWay(state: MeshState, network: MeshNetwork, host: PeerId, way: O
   return user && { code: 'PORT_IN_USE', host: peer.name, ...wanted, network: user.name }
 }
 
-/** Closes all ingress to a network through the host, and returns the addresses of the host and its laptops. */
+/** Closes all ingress to a network through the host, and frees the addresses of the host and its laptops. */
 export function closeEntry(network: MeshNetwork, host: PeerId): void {
   const entry = network.entries?.[host]
   if (entry === undefined) return

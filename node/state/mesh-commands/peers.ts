@@ -155,7 +155,7 @@ export const PEERS = {
     },
   }),
 
-  /** Gives up a site that names signers, so that `vm-recover` may take its VMs until `untilMs`. */
+  /** Gives up a lost site that demands signed requests, so that `vm-recover` may take its VMs until `untilMs`. */
   'site-give-up': meshRow({ site: siteId, ...givenUpFields })({
     level: FLEETS,
     by: OPERATOR,

@@ -19,7 +19,8 @@ export const QUEUE_COMMANDS = {
   'queue-add': meshRow(queuedFields)({
     level: FLEETS,
     by: itself('by'),
-    // A recovery drops the entry, because it may queue a deletion that its operator has seen fail.
+    // A recovery drops an uncommitted entry of this kind, because it may queue a deletion that its operator has seen
+    // fail.
     uncommitted: 'dropped',
     apply(state, command) {
       const site = state.sites[command.site]
@@ -67,7 +68,8 @@ export const QUEUE_COMMANDS = {
   'queue-drop': meshRow({ id: ulid, ...endFields })({
     level: FLEETS,
     by: OPERATOR,
-    // A recovery applies the entry, because the operator may have been told that the command is cancelled.
+    // A recovery applies an uncommitted entry of this kind, because the operator may have been told that the queued
+    // command is cancelled.
     uncommitted: 'applied',
     apply(state, { id, ...end }) {
       const queued = openOf(state, id)

@@ -14,8 +14,8 @@ import { disks } from '../vm-spec.ts'
 
 export const RECOVERIES = {
   /**
-   * Presents a grant that a host holds. The grant proves a take that this log may have lost. The home with the higher
-   * epoch wins.
+   * Presents a grant that a host holds. The grant proves a completed move that this log may have lost. The VM's home
+   * site with the higher epoch wins.
    */
   'present-grant': meshRow({ peer: peerId, generation, vm: vmId, epoch, disks })({
     by: itself('peer'),
@@ -31,8 +31,8 @@ export const RECOVERIES = {
       // The peer has taken this move, or a later move that the log has lost. Either way, this move is over.
       if (move.host === peer) {
         Object.assign(move, { state: 'taken', disks: captured })
-        // The take may have been in a generation of this log that has since been replaced. Record that generation, so
-        // that `takenEpoch` gives the grant's epoch.
+        // The move may have been committed in a generation of this log that has since been replaced. Record that
+        // generation, so that `takenEpoch` gives the grant's epoch.
         if (level >= MOVES_ACROSS_RECOVERIES && held[0] > 0) move.generation = held[0]
       } else
         Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'later-move' }, level), spec: '' })

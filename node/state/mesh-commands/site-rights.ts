@@ -20,15 +20,15 @@ const grant = tagged({
 export type Grant = Of<typeof grant>
 
 /**
- * The shared settings of these commands. A recovery applies them, because a command that takes rights away must not be
- * lost.
+ * The shared settings of the commands that change a site's rights. A recovery applies them even if they may be
+ * uncommitted, because a command that takes rights away must not be lost.
  */
 const OF_ADMIN = { level: SITE_RIGHTS, by: OPERATOR, uncommitted: 'applied' } as const
 
 export const SITE_RIGHTS_COMMANDS = {
   /**
-   * Makes a site limited. The site stays on the networks that it uses. Its tokens are revoked, and its operators keep
-   * their roles only at that site.
+   * Limits a site's rights in the mesh. The site stays on the networks that it uses. Its tokens are revoked, and its
+   * operators keep their roles only at that site.
    */
   'site-limit': meshRow({ site: optional(siteId) })({
     ...OF_ADMIN,

@@ -22,8 +22,8 @@ import { deviceTaken } from '../devices.ts'
 
 export const PAIR_COMMANDS = {
   /**
-   * Sets the state of a VM's pair. Only arming can be refused for lack of capacity, because a guest may be waiting for
-   * any other change.
+   * Sets the state of a VM's pair of host and standby. Only arming automatic failover can be refused for lack of
+   * capacity, because a guest may be waiting for any other change.
    */
   'pair-set': siteRow({ vm: vmId, ...PAIR_TERMS, generation: siteGeneration })({
     level: PAIRS,

@@ -65,7 +65,7 @@ export const HOSTS = {
     },
   }),
 
-  /** Invites a peer or a VM into a site that names signers. */
+  /** Invites a peer or a VM into a site that demands signed requests. */
   invite: siteRow({
     id: text(64),
     nowMs: invitationFields.untilMs,

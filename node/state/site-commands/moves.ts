@@ -47,7 +47,7 @@ export const MOVES = {
     epoch,
     wanted,
     named,
-    /** The spec that the VM gets with the take, if its bridges have other names at the destination. */
+    /** The spec that the VM gets when its move is committed, if its bridges have other names at the destination. */
     spec: since(CHANGED_SPECS, optional(specText)),
   })({
     by: HOST,
@@ -151,8 +151,8 @@ export const MOVES = {
       if (vm.ended?.m !== m && !leavesSite && isUncertain(state, command, host)) {
         if (command.force !== true)
           return failed({ code: 'UNCERTAIN', vm: vm.name, group: 'site', host: host ?? '' })
-        // The new epoch is above any epoch that a lost take gave, so the destination's copy of the VM ends as soon as
-        // its host learns the new epoch.
+        // The new epoch is above any epoch that a `vm-take` lost in a recovery gave, so the destination's copy of the
+        // VM ends as soon as its host learns the new epoch.
         vm.epoch = nextPlacement(vm.epoch, generationOf(state))
         delete vm.move
         vm.ended = { m, how: 'cancelled', why, unsafe: true }

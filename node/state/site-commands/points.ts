@@ -19,8 +19,8 @@ import { loseVolumes, whyNotKept } from '../volumes.ts'
 
 export const POINT_COMMANDS = {
   /**
-   * Reverts a VM to a recovery point on its present host. The new epoch ends its guest, and the new origin makes its
-   * disks stale.
+   * Reverts a VM to a recovery point on its present host. The new epoch ends its guest, and the new `origin`, which
+   * names the point, makes its disks stale.
    */
   'vm-restore': siteRow({ vm: vmId, epoch, spec, disks, origin })({
     level: POINTS,

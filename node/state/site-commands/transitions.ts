@@ -80,7 +80,7 @@ export const TRANSITION = {
       const isSynchronous = kind === 'pair-take' && !('force' in step && step.force)
       if (at.level >= STACKS && origin !== undefined && !isSynchronous)
         changeRecord(state, vm, { restoredBy: origin.id }, at)
-      // Disks without an origin are the VM's newest, so a volume that they lack was released.
+      // Disks that do not come from a recovery point are the VM's newest, so a volume that they lack was released.
       if (before !== undefined && origin !== undefined) loseVolumes(state, before, vm)
       // A host that presents the VM's place in its fleet has said what its disks are.
       if ('membership' in step) return outcome
@@ -99,8 +99,8 @@ type Facts = {
 }
 
 /**
- * Returns the command to propose for a step: a `vm-transition`, or the bare step if the site's feature level is too
- * low.
+ * Returns the command to propose for a step that gives a VM other disks or another host: a `vm-transition`, or the bare
+ * step if the site's feature level is too low.
  */
 export function transition(
   site: { readonly level: number },

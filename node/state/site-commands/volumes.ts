@@ -81,7 +81,7 @@ export const VOLUME_COMMANDS = {
   'volume-release': siteRow({ name, vm: vmId, epoch, host: peerId, stored: optional(volumeRecord) })({
     level: RUNTIMES,
     by: itself('host'),
-    // A recovery applies the entry, because the host may already have deleted the disk.
+    // A recovery applies an uncommitted entry of this kind, because the host may already have deleted the disk.
     uncommitted: 'applied',
     apply(state, { host, name, stored, ...command }, at) {
       const vm = state.vms[command.vm]
@@ -140,8 +140,8 @@ type Bringing = { vm: string; spec: string; name?: string; origin?: unknown }
  * Wraps the row of a command whose VM brings the data of its disks. A restore, a failover or a recovery must neither
  * fail because of a name nor touch another volume. So a volume whose name is taken gets its VM's name appended.
  *
- * @param from With `point`, volumes are renamed only if the command has an origin. With `host`, the disks are the VM's
- * newest, and may have been made from a volume's record in this log.
+ * @param from With `point`, volumes are renamed only if the command's `origin` names a recovery point. With `host`, the
+ * disks are the VM's newest, and may have been made from a volume's record in this log.
  */
 export const bringingVolumes = <Row extends AnyRow<SiteState>>(row: Row, from: 'host' | 'point'): Row => ({
   ...row,

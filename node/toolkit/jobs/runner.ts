@@ -97,7 +97,8 @@ function begin(
       if (outcome.ok) jobs.end(id, undefined, { result: outcome.value })
       else if (hasReportedBug) jobs.endAs(id, endOf(outcome.failure))
       else jobs.end(id, outcome.failure)
-      // Each release runs as its own routine, so that a bug in one neither ends the peer nor skips the other releases.
+      // Each cleanup function of the job runs as its own routine, so that a bug in one function neither ends the peer
+      // nor skips the rest.
       for (const release of releases) runner.run(routineOf(release))
     })
 }

@@ -92,8 +92,8 @@ const patternOf = (value: string): RegExp =>
 export const forCommand = (word: string): string => word.replaceAll(MARK, '$$($1)')
 
 /**
- * Turns the markers in a shell line into variables. Single quotes are closed around a variable, because a shell expands
- * nothing inside them.
+ * Turns the markers that stand for passwords in a shell line into variables. Single quotes are closed around a
+ * variable, because a shell expands nothing inside them.
  */
 export const forShell = (line: string): string =>
   line.replaceAll(/\\.|'[^']*'|"(?:\\.|[^"\\])*"|\0\w+\0/gs, (part) =>

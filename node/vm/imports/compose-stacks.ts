@@ -31,8 +31,9 @@ export function stacksOf(
   const jobs = services.flatMap(([, service]) =>
     dependenciesOf(service).flatMap(({ condition, key }) => (condition?.text() === AFTER_ITS_END ? key : [])),
   )
-  // A one-shot job ranks last, because the VM shuts down when its main container exits successfully. The first writer
-  // of a volume ranks first, so that it keeps a volume that an earlier version has given it.
+  // In the choice of the main container a one-shot job ranks last, because the VM shuts down when its main container
+  // exits successfully. The first writer of a volume ranks first, so that it keeps a volume that an earlier version has
+  // given it.
   const rank = ([key]: Service): number =>
     2 * Number(jobs.includes(key)) + Number(!volumes.some(({ mounts }) => mounts[0]?.key === key))
   return groups.map((group) => {
@@ -112,8 +113,8 @@ function dependenciesOf(
 }
 
 /**
- * Returns for each stack the stacks that start before it. Joining services into stacks can create a dependency cycle,
- * which is then cut.
+ * Returns for each stack (the Compose services of one VM) the stacks that start before it. Joining services into stacks
+ * can create a dependency cycle, which is then cut.
  */
 export function orderOf({ leave }: Project, stacks: readonly Stack[]): Map<Stack, Set<Stack>> {
   const needs = new Map(stacks.map((stack) => [stack, new Set<Stack>()]))

@@ -124,8 +124,8 @@ export class Storage {
     const declared = source === '' ? undefined : root.at('volumes').member(source)
     const isExternal = declared?.at('external').kind === 'text' && declared.at('external').isOn()
     const own = declared?.at('name').text() ?? (isExternal ? source : undefined)
-    // An anonymous volume is named after the service that declared it. The item's key has that service, also for
-    // `volumes_from`.
+    // An anonymous volume is named after the service that declared it. The path of the mount's key in the Compose file
+    // names that service, also for `volumes_from`.
     const volume = own ?? `${name}-${declared ? source : `${item.key.split('.')[1]}-${target}`}`
     if (this.#mount(nameFor(volume), !isUnseeded, mount) && declared)
       leave(

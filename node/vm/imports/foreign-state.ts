@@ -5,8 +5,8 @@
 import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 
 /**
- * The most bytes that are read of a state volume. A TPM volume of Proxmox has 4 MiB, and UEFI variables are at the
- * start of their volume.
+ * The most bytes that are read of a volume with TPM state or UEFI variables. A TPM volume of Proxmox has 4 MiB, and
+ * UEFI variables are at the start of their volume.
  */
 export const STATE_BYTES_MAX = 4 * 1024 ** 2
 /** The size of the variable store in OVMF's 4 MiB build. That build does not boot with the variables of the 2 MiB build. */
@@ -30,7 +30,7 @@ export function tpmIn(volume: Buffer): Buffer | undefined {
   const keys = hasTable
     ? volume.subarray(volume.readUInt32LE(12)).subarray(0, volume.readUInt32LE(16))
     : volume
-  // The header of the keys ends with flags and the length. All flags are for encryption, so none may be set.
+  // The header of the TPM's keys ends with flags and the length. All flags are for encryption, so none may be set.
   const fits = keys.length > 10 && keys.readUInt16BE(4) === 0 && keys.readUInt32BE(6) === keys.length
   return fits && keys.length <= TPM_STATE_BYTES_MAX ? keys : undefined
 }

@@ -15,7 +15,7 @@ import type { NewSpec } from '../spec.ts'
 
 export const MIB = 1024 ** 2
 
-/** A setting that is not imported. `key` is its name in the source. */
+/** A setting that is not imported. `key` is its name in the other program's configuration. */
 export type LeftBehind = { readonly key: string; readonly why: string }
 
 /** The keys of a spec or a NIC before the schema has checked them. */
@@ -26,7 +26,7 @@ export type NamedFile = { readonly key: string; readonly file: string }
 
 export type ForeignDisk = {
   readonly key: string
-  /** The source's name for the disk's content. A blank disk has none. */
+  /** The name of the disk's content in the imported configuration. A blank disk has none. */
   readonly file?: string | undefined
   /**
    * The format that the source states, or undefined if it must be detected. Detection can be fooled, because a guest
@@ -128,7 +128,7 @@ export function archIn(name = 'x86_64'): 'arm64' | undefined {
 }
 
 export type Choices = {
-  /** The spec keys that override the values from the source. */
+  /** The spec keys that override the values from the imported configuration. */
   readonly keys: Keys
   /** The NIC settings for each `LINK` or `LINK.VLAN` of the source. A NIC of kind `none` is left out. */
   readonly links: ReadonlyMap<string, Keys>

@@ -4,7 +4,7 @@ import { type ForeignVm, HOST_DEVICE, NO_SUCH_SETTING, refuse } from './foreign-
 /** The most keys in one configuration, which is more than Proxmox defines. */
 const KEYS_MAX = 2_048
 
-/** The reasons why keys are left behind. The first pattern that matches a key wins. */
+/** The reasons why keys of a Proxmox configuration are not imported. The first pattern that matches a key wins. */
 const REASONS: readonly (readonly [key: RegExp, why: string])[] = [
   [/^(hostpci|usb|dev|parallel)\d/, HOST_DEVICE],
   [/^unused\d/, 'the disk was not attached'],
@@ -73,7 +73,7 @@ export class Settings {
     return parts
   }
 
-  /** Forgets the parts of a key that is left behind as a whole, so that they are not reported one by one. */
+  /** Forgets the parts of a key that is left out of the import as a whole, so that they are not reported one by one. */
   dropParts(key: string): void {
     this.#parts.delete(key)
   }
@@ -88,7 +88,10 @@ export class Settings {
   }
 }
 
-/** Parses the current settings of a configuration. Its sections hold snapshots and pending changes, and are left behind. */
+/**
+ * Parses the current settings of a configuration. Its sections hold snapshots and pending changes, and are not
+ * imported.
+ */
 export function readConfig(text: string, vm: ForeignVm): Settings {
   const values: [string, string][] = []
   let isCurrent = true

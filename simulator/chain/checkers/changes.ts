@@ -127,8 +127,8 @@ export class Changes {
       this.#orders.about(vm.id).some((order) => allows(order, 'host', ''))
     )
       return true
-    // If a start or stop comes after a move's `take` entry, the VM arrives in the power state of the offer, and the
-    // command is forwarded to it. `end` checks that the command took effect.
+    // If a start or stop comes after a move has committed (its `take` entry), the VM arrives in the power state that
+    // the source offered, and the command is forwarded to it. `end` checks that the command took effect.
     if (key === 'wanted' && before.site !== vm.site && this.#overtaken.has(before.record.move?.m ?? ''))
       return true
     // The log may learn much later of a start, a stop, or an arrival from another site.
@@ -151,7 +151,7 @@ export class Changes {
   }
 }
 
-/** Returns whether a VM is the temporary VM that a drill creates and deletes again. */
+/** Returns whether a VM is the temporary VM that a restore drill creates and deletes again. */
 export const isDrill = ({ name }: { readonly name: string }): boolean => name.includes('drill')
 
 export const allows = ({ sets, touches }: Order, key: string, value: string): boolean =>

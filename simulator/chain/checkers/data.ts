@@ -16,8 +16,8 @@ import type { Guest, Shops } from '../shops.ts'
 import { isDrill } from './changes.ts'
 
 /**
- * The index of the chunk to which guests write their stamps. No image has data there, and even the smallest blank disk
- * includes it.
+ * The index of the chunk to which guests write their numbered test data (stamps). No image has data there, and even the
+ * smallest blank disk includes it.
  */
 const CHUNK = 3
 /** The interval between a guest's writes. A guest also writes as soon as it runs. */
@@ -50,7 +50,7 @@ type Disk = {
   /** The volume's new name, in the form of `nameOf`, if it was renamed on arrival at another site. */
   alias?: string
   readonly volume: string | undefined
-  /** The stamp that the next guest has to find. */
+  /** The last acknowledged test write (stamp), which the next guest has to find on the disk. */
   last: Stamp | undefined
   /** Whether the disk's only copy was on a host that has died. */
   isLost: boolean
@@ -103,7 +103,8 @@ export class Data {
     for (const guest of this.#shops.guests()) {
       const epochs = this.#epochs.get(guest.vm) ?? []
       const newest = epochs.at(-1)
-      // The newer epoch is void if its host has died, and a recovery of the log has lost it.
+      // The VM's newer ownership epoch does not count if that epoch's host has died and a recovery of the site's log
+      // has lost the epoch.
       const isVoid =
         newest !== undefined && this.#shops.dead.has(newest.host) && this.#isPlacedByRecoveredLog(guest)
       const order = isVoid ? 1 : compareEpochs(guest.epoch, newest?.epoch ?? [0, 0, 0, 0])
@@ -134,7 +135,7 @@ export class Data {
     return this.#homes.get(vm)?.site
   }
 
-  /** Returns the last acknowledged stamp on the VM's first disk. */
+  /** Returns the last acknowledged test write (stamp) on the VM's first disk. */
   lastOf(vm: string): Stamp | undefined {
     return this.#disks.values().find((disk) => disk.vm === vm && disk.slot === 0)?.last
   }

@@ -16,8 +16,8 @@ export function ailmentsOf({ orders, shops }: { readonly orders: Orders; readonl
 }
 
 /**
- * Returns whether a VM can be armed: its site has three hosts in service, and nothing in its spec keeps any of them
- * from being its standby.
+ * Returns whether a VM can be armed for automatic failover: its site has three hosts in service, and nothing in its
+ * spec keeps any of them from being its standby.
  */
 export function canBeArmed(shops: Shops, { site, spec }: Vm): boolean {
   const hosts = shops.up(site).filter((host) => !isDrained(shops, host))
@@ -44,8 +44,8 @@ function whyNotAsWanted(shops: Shops, vm: Vm): string | undefined {
 }
 
 /**
- * Returns whether a drill is still waiting for this VM. A drill gives its guest ten minutes to pass the check, which a
- * broken system never does.
+ * Returns whether a restore drill is still waiting for this VM. A drill gives its guest ten minutes to pass the check,
+ * which a broken system never does.
  */
 const isInTrial = (shops: Shops, { host, id, record, site }: Vm): boolean =>
   host.disks.isBroken(id) &&

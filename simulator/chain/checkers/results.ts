@@ -16,7 +16,7 @@ export class Results {
   readonly #orders: Orders
   readonly #data: Data
   readonly #flag: Flag
-  /** For each command, the last stamp that its VM had written when the command was typed. */
+  /** For each command, the last test write (stamp) that its VM had made when the command was typed. */
   readonly #before = new Map<Order, Stamp | undefined>()
   /** The recovery points that have to stay, by id. */
   readonly #points = new Map<string, Kept>()
@@ -87,7 +87,7 @@ export class Results {
 
   end(): void {
     for (const [id, { vm, what }] of this.#points) {
-      // The snapshots of a group are deleted again if one of them fails.
+      // The snapshots of a group of VMs are deleted again if one of them fails.
       const isWithdrawn =
         this.#orders
           .about(vm.id)

@@ -14,7 +14,7 @@ export class Takeovers {
   readonly #shops: Shops
   readonly #orders: Orders
   readonly #flag: Flag
-  /** For each VM, the host on which it last ran while armed, and when. */
+  /** For each VM, the host on which it last ran while armed for automatic failover, and when. */
   readonly #armed = new Map<string, { readonly host: SimHost; readonly atMs: number; takenMs?: number }>()
   readonly #startedMs = new WeakMap<object, number>()
 

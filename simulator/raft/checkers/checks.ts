@@ -142,7 +142,7 @@ export class Checks {
     while (same > lowest && log.entries[same - log.base.index - 1] !== was.entries[same - was.base - 1])
       same--
     const from = Math.max(same, log.base.index) + 1
-    // A compaction alone moves only the base.
+    // A compaction alone moves only the log's base index, and does not count as a change of entries.
     if (from <= last || last < was.base + was.entries.length)
       for (const hook of this.#hooks.log) hook(m, from)
     if (log.base.index > was.base) was.entries.splice(0, log.base.index - was.base)

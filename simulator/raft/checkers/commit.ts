@@ -135,7 +135,8 @@ export const COMMIT: readonly Checker[] = [
           const member = members().find((each) => each.id === id)
           return member !== undefined && holds(member.durable, last.index, last.term)
         }
-        // Either configuration may have counted, depending on when in this event the change came into force.
+        // The commit may have used the old or the new Raft configuration, depending on when in this event the
+        // membership change took effect.
         if (!isQuorum(m.before.configuration, has) && !isQuorum(m.raft.configuration, has)) {
           broken(`${m.id} committed ${last.index}, which is not on the disks of a quorum`)
         }

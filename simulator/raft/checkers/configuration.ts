@@ -1,4 +1,4 @@
-/** Rules about configurations. */
+/** The invariants about the membership configurations of a Raft group. */
 import { changed } from '../../../protocols/raft/confchange.ts'
 import { decodeChange, NOBODY } from '../../../protocols/raft/configuration.ts'
 import * as logs from '../../../protocols/raft/log.ts'
@@ -30,7 +30,7 @@ export const CONFIGURATION: readonly Checker[] = [
       const known = new Known(truth)
       return {
         applying({ id, raft: { log, configuration } }) {
-          // A snapshot stands for all entries up to the base, also while it is being installed.
+          // A snapshot stands for all entries up to the log's base index, even while it is being installed.
           const index = Math.max(log.applying, log.base.index)
           const agreed = known.at(index)
           if (agreed !== undefined && textOf(configuration) !== agreed)

@@ -30,7 +30,7 @@ const EVERY = 16
 export class FeatureChecks {
   /** The number of commands of the newest feature that took effect, counted once per group. */
   used = 0
-  /** How often a member halted. */
+  /** How often a member halted because its version does not know the group's feature level. */
   halted = 0
   #usedAt = 0
   readonly #reported = new Map<string, number>()

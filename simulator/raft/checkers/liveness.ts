@@ -50,7 +50,10 @@ export type Healing = {
   readonly problem: string | undefined
 }
 
-/** The multiple of its mean at which the bounds assume a delay. An exponential delay exceeds it once in 400 times. */
+/**
+ * The liveness bounds assume that each delay takes this multiple of its mean. An exponential delay exceeds that once in
+ * 400 times.
+ */
 const LATE = 6
 /**
  * The election timeouts allowed for electing a leader: one until any member campaigns, one until the member with the

@@ -21,7 +21,7 @@ export type MemberView = {
   readonly before: Before
 }
 
-/** A member after the previous event. */
+/** A Raft member's state after the previous simulated event. */
 export type Before = {
   term: number
   vote: MemberId

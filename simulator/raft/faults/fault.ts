@@ -22,7 +22,7 @@ export type Stage = {
 export type Fault = {
   readonly name: string
   readonly what: string
-  /** The mean time between two strikes is drawn from this range. */
+  /** The mean time between two injections of this fault is drawn from this range. */
   readonly everySeconds: readonly [least: number, most: number]
   strike(stage: Stage, dice: Random): string | undefined
 }

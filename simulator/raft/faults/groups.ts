@@ -1,4 +1,4 @@
-/** Requests and reports that reach groups at bad moments. */
+/** Faults that send requests and reports to Raft groups at bad moments. */
 import { propose } from '../changes.ts'
 import { pickGroup, awake, type Fault, inS, numbers, SECOND, seconds } from './fault.ts'
 

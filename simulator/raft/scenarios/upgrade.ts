@@ -103,8 +103,8 @@ export const UPGRADE: readonly RaftScenario[] = [
         mustBeOpen(script)
         wentOn()
       })
-      // Two of the five members are rolled back, each while it leads. The other three are a majority, and the halted
-      // members still store entries and vote.
+      // Two of the five members are rolled back to the previous version, each while it leads. The other three are a
+      // majority, and the halted members still store entries and vote.
       const back: Member[] = []
       for (const at of [41, 45]) {
         script.at(at, () => {
@@ -167,7 +167,7 @@ export const UPGRADE: readonly RaftScenario[] = [
           `terms are ${terms.join(' ')}`,
         )
       })
-      // A leader dies in a mixed group, and the others elect one of either version.
+      // A leader dies in a group of two versions, and the other members elect a leader of either version.
       script.at(27, () => {
         const old = script.leader()
         script.crash(old.host, 6)

@@ -210,7 +210,8 @@ export const WAN: readonly RaftScenario[] = [
       // An operator transfers leadership to the far member.
       script.at(5, () => script.leader().feed({ kind: 'transfer', to: '4#1' }))
       script.at(20, () => script.must(script.leader().id === '4#1', `${script.leader().id} leads`))
-      // Leadership moves to the close members as soon as the far member has led for five minutes.
+      // Leadership moves to the members that are close to each other as soon as the far member has led for five
+      // minutes.
       script.at(300, () => follows([4], 0))
       script.at(345, () => follows(first, 1))
       script.at(400, () => {

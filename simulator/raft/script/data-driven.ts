@@ -70,7 +70,7 @@ class Lines {
     return this.lines[this.at++]
   }
 
-  /** Copies the next line into the new version. */
+  /** Copies the script's next line unchanged into the rewritten script. */
   keep(): string | undefined {
     const line = this.next()
     if (line !== undefined) this.out.push(line)

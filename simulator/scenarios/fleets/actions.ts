@@ -27,7 +27,8 @@ export const ACTIONS: readonly (readonly [number, Action])[] = [
   [
     4,
     (stage, shop) => {
-      // A local change sets an odd memory size, and so cannot be confused with a revision, whose sizes are even.
+      // A local change sets an odd memory size, and so cannot be confused with a revision of the fleet, whose sizes are
+      // even.
       const memoryMiB = 33 + 2 * stage.dice.below(48)
       change(stage, shop, ['vm.set', { changes: { memoryMiB } }], 'memory', memoryMiB)
     },

@@ -46,8 +46,9 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
       // The VMs of a removed peer stay on it. A group that was recovered meanwhile learns of them when the peer joins again.
       for (const host of cluster.hosts)
         if (!present.includes(host)) for (const vm of grantsOf(host)) acknowledged.loses(vm)
-      // After a recovery, a VM with a kept copy but no grant may be lost. Its destination took it in a log that the
-      // recovery replaced, and was stopped before it had the grant. The source keeps the disks.
+      // After a recovery, a moved VM may be lost if its old disks remain at the source but no host has the grant to run
+      // it. Its destination took it in a log that the recovery replaced, and was stopped before it had the grant. The
+      // source keeps the disks.
       const granted = new Set(present.flatMap((host) => [...grantsOf(host)]))
       for (const { node, disks } of present)
         if ((node?.context.agreement.site.generation ?? 0) > 0)
@@ -114,7 +115,7 @@ function checkGenerations(present: readonly SimHost[]): void {
   }
 }
 
-/** Returns the VMs in the logs of all sites. If a VM is in two logs, the record with the newer home wins. */
+/** Returns the VMs in the logs of all sites. If a VM is in two logs, the record of the site that got the VM later wins. */
 export function recordsOf(present: readonly SimHost[]): Map<string, Recorded> {
   const found = new Map<string, Recorded & { readonly home: number }>()
   for (const { node, terms } of present) {

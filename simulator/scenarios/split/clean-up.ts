@@ -26,8 +26,8 @@ export function cleanUp(stage: Stage): void {
       if (host.node?.context.agreement.site.role === 'leader')
         cluster.ask(host, 'policy.apply', { policy: {}, dryRun: false })
   })
-  // No log can prove to a replaced host that its VMs run nowhere else, so an operator confirms that with `vm start
-  // --force`.
+  // No log can prove to a host that was restored from a backup (`peer replace`) that its VMs run nowhere else, so an
+  // operator confirms that with `vm start --force`.
   world.after(CANCELS.forMs + LEADERLESS_MS, () => {
     for (const host of cluster.hosts)
       for (const { id, name } of Object.values(host.node?.context.agreement.site.state.vms ?? {})) {

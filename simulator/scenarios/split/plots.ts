@@ -13,12 +13,15 @@ type Plot = {
   readonly phase: Phase
   /** Returns the hosts to cut off. */
   side(move: Move | undefined): SimHost[]
-  /** The chance that the source's side cancels the move. */
+  /** The chance that operators on the source's side of the network cut cancel the move. */
   readonly cancelled: number
   intervention(): Intervention | undefined
 }
 
-/** The plots that aim at a rare situation. A seed runs a plot if `seed % every` equals `first`. */
+/**
+ * The plots (plans for the network cut) that aim at a rare situation. A seed runs a plot if `seed % every` equals
+ * `first`.
+ */
 const AIMED = [
   { every: 8, first: 5, plot: withdrawnOffer },
   { every: 16, first: 11, plot: forcedCancel },
@@ -42,8 +45,8 @@ const byChance = (stage: Stage): Plot => ({
 })
 
 /**
- * Returns a plot in which a destination holds an offer that its source withdraws. A host that was cut off with the
- * destination then recovers their site's group, whose log still has the move as intended.
+ * Returns a plot in which a move's destination holds an offer of the VM that the source withdraws. A host that was cut
+ * off with the destination then recovers their site's group, whose log still has the move as intended.
  */
 function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
   const [founder] = cluster.hosts
@@ -73,8 +76,8 @@ function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
 }
 
 /**
- * Returns a plot in which the source is cut off with its offer open, recovers its site's group, and cancels the move by
- * force. No log on the source's side shows whether the VM was taken.
+ * Returns a plot in which a move's source is cut off while its offer of the VM is open, recovers its site's group, and
+ * cancels the move by force. No log on the source's side shows whether the VM was taken.
  */
 function forcedCancel(stage: Stage): Plot {
   const { cluster } = stage

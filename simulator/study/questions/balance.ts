@@ -18,7 +18,10 @@ import { LONG_RUNS, type Question } from '../question.ts'
 
 const AUTO = resolved({ mode: 'auto' })
 const SLEEP = resolved({ mode: 'auto', spare: true, sleep: true })
-/** The planner learns the load on the first day. The other days show whether the placement becomes stable. */
+/**
+ * The placement planner learns the VMs' load on the first day. The other days show whether the placement becomes
+ * stable.
+ */
 const DAYS = 3
 /** The interval between planning rounds. It is twice that of a real leader, which cuts the work to a quarter. */
 const STEP_MS = 600_000

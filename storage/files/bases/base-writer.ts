@@ -191,7 +191,7 @@ export class BaseWriter {
     chunkBytes: number,
   ): Promise<Uint8Array | undefined> {
     if (segment === IN_FILE) {
-      // A merge may have added the file since the folders were last read.
+      // A disk merge may have added the raw file that holds this chunk since the folders of such files were last read.
       if (!this.#held.has(offset)) for (const folder of this.#order.held) await this.#held.attach(folder)
       return rawFrame((await this.#held.read(offset, frameBytes * POSITION_BYTES, chunkBytes)).content)
     }
@@ -206,8 +206,8 @@ export class BaseWriter {
     const chunkBytes = chunkLength(this.#order, index)
     const frames = await Promise.all([...chain, place].map((each) => this.#frameAt(each, chunkBytes)))
     const [first] = frames.every((frame) => frame !== undefined) ? frames : []
-    // Chunks that are written ahead are decompressed on this thread. No guest is waiting yet, and the thread pool would
-    // only add copying.
+    // Chunks that are written before the whole image has arrived are decompressed on this thread. No guest is waiting
+    // yet, and the thread pool would only add copying.
     const unpackFrame = this.#places.count === 0 ? unpackSync : unpack
     const content =
       first &&

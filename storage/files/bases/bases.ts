@@ -26,7 +26,10 @@ const LEVEL = 3
 type Manifests = Pick<ManifestStore, 'get' | 'has' | 'walk'>
 type Index = { readonly places: ChunkPlaces; readonly bases: readonly Base[] }
 type BaseExtent = { readonly path: string; readonly at: number; readonly bytes: number }
-/** An indexed base. Its chunks have consecutive numbers in the index, starting at `first`. */
+/**
+ * A disk's backing file (base) whose chunks are indexed. Its chunks have consecutive numbers in the index, starting at
+ * `first`.
+ */
 type Base = { readonly manifest: Manifest; readonly first: number }
 
 export function openBases(folder: string, manifests: Manifests): Bases {

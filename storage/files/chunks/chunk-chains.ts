@@ -22,13 +22,16 @@ import { baseOf, fileOf, isSamePlace, type Link, type ChunkLocation } from './se
 import type { Segments } from './segments.ts'
 
 /**
- * The limit on following a chain, which only a damaged index reaches. A real chain has one link for each recovery point
- * in which its chunk has changed, a few hundred at most.
+ * The limit on following a chain of patches from a chunk to its bases, which only a damaged index reaches. A real chain
+ * has one link for each recovery point in which its chunk has changed, a few hundred at most.
  */
 const LINKS_MAX = 8_192
 /** The most patches in the chain of a new chunk. Reading the chunk takes a look-up and a small read for each patch. */
 const PATCHES_MAX = 64
-/** A frame below this size is stored whole, because a patch would save too little to justify reading its base. */
+/**
+ * A compressed chunk below this size is stored whole, because a patch against an earlier chunk would save too little to
+ * justify reading its base.
+ */
 const FRAME_BYTES_MIN = 8 * 1024
 
 export type Entry = readonly [ChunkId, ChunkLocation]
@@ -56,8 +59,8 @@ export class ChunkChains {
   }
 
   /**
-   * Returns whether each chunk is stored with its whole chain. Also marks the chains as used, which protects them from
-   * garbage collection.
+   * Returns whether each chunk is stored with its whole chain, which is every base chunk that its patches need. Also
+   * marks the chains as used, which protects them from garbage collection.
    */
   async areWhole(ids: readonly ChunkId[], isLastTry = false): Promise<boolean[]> {
     const { inUse, places } = this.#ports
@@ -86,8 +89,8 @@ export class ChunkChains {
   }
 
   /**
-   * Returns the index entries from the chunk to the end of its chain. Returns `undefined` if the chain is broken or, by
-   * default, ends in an absent file.
+   * Returns the index entries from the chunk to the end of its chain of patches. Returns `undefined` if the chain is
+   * broken or, by default, ends in an absent file.
    */
   async entriesOf(id: ChunkId, files: 'present' | 'also absent' = 'present'): Promise<Entry[] | undefined> {
     const entries: Entry[] = []
@@ -199,8 +202,8 @@ export class ChunkChains {
   }
 
   /**
-   * Reads a chunk's chain, and retries until the index entries are the same before and after the read. That is safe
-   * because a merge changes a chunk's record before it overwrites the chunk's bytes.
+   * Reads a chunk's chain of patches, and retries until the index entries are the same before and after the read. That
+   * is safe because a merge changes a chunk's record before it overwrites the chunk's bytes.
    */
   async #chainOf(id: ChunkId): Promise<Chain | undefined> {
     for (let entries = await this.entriesOf(id); ;) {

@@ -65,7 +65,10 @@ type Ports = Pick<
 export class ChunkDamage implements Salvage {
   readonly #store: Ports
   readonly #listed: Map<ChunkId, Damage>
-  /** Whether the index may have patches on a damaged chunk that have not been examined yet. */
+  /**
+   * Whether the index may have patches (differences from a base chunk) with a damaged base that have not been examined
+   * yet.
+   */
   #hasNews: boolean
   /** The damaged chunks whose bad record is being removed from the index. */
   readonly #dropping = new Set<ChunkId>()

@@ -17,7 +17,7 @@ export type Damage = {
   readonly remains?: ChunkId | undefined
   /** The location of the record that failed its check. */
   readonly place?: ChunkLocation | undefined
-  /** Whether a capture could not read the chunk, so that its true id is unknown. */
+  /** Whether the capture of a VM's disk could not read the chunk, so that its true id is unknown. */
   readonly wasNeverRead: boolean
   readonly foundMs: number
 }

@@ -53,16 +53,19 @@ export type FileChunkStore = ChunkStore & {
   readonly files: HeldFiles
   readonly inPlace: InPlace
   readonly salvage: Salvage
-  /** Returns whether patches and references may be written (see `linkWhile`). */
+  /**
+   * Returns whether chunks may be stored as patches on other chunks, or as references into disks' files (see
+   * `linkWhile`).
+   */
   mayLink(): boolean
   /**
-   * Durably marks the store as containing patches and references. From then on, releases that lack them refuse the data
-   * folder.
+   * Durably marks the store as containing patches on other chunks and references into disks' files. From then on,
+   * releases that lack them refuse the data folder.
    */
   beginLinks(): Promise<void>
   /**
-   * Durably marks the store as containing deltas. From then on, releases without deltas refuse the data folder. They
-   * would mistake a delta for a disk, and delete the image under it.
+   * Durably marks the store as containing deltas, which hold only the changed blocks of a disk. From then on, releases
+   * without deltas refuse the data folder. They would mistake a delta for a disk, and delete the image under it.
    */
   beginDeltas(): Promise<void>
   /** The number of chunks stored by reference to a disk's file that were found damaged since the store was opened. */
@@ -154,7 +157,7 @@ class SegmentedChunkStore implements FileChunkStore {
   #indexQueue: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | undefined
   readonly #inUse = new ChunksInUse()
-  /** Set when the disk has lost chunks, until a `sync` without a hold has reported the loss. */
+  /** Set when the disk has lost chunks, until a `sync` that was given no `Hold` has reported the loss. */
   #unreportedLoss: { readonly why: unknown } | undefined
   /** The chunks that garbage collection is removing. A look-up of such a chunk waits until the removal is done. */
   #forgetting: { readonly ids: ReadonlySet<ChunkId>; readonly done: Promise<void> } | undefined
@@ -295,7 +298,7 @@ class SegmentedChunkStore implements FileChunkStore {
   }
 
   baseOf(like: ChunkId, done: Done<NewBase | undefined>): void {
-    // A read error only means that there is no base, because the base may be on a failing disk.
+    // A read error only means that there is no base chunk to patch against, because the base may be on a failing disk.
     this.#answer(done, async () =>
       ok(this.mayLink() ? await this.chains.baseOf(like).catch(() => undefined) : undefined),
     )
@@ -542,7 +545,7 @@ class SegmentedChunkStore implements FileChunkStore {
 
   /**
    * Returns the location, or `undefined` if its segment is empty because its pool was given up (segment-homes.ts). A
-   * reference into a file survives that, because the index holds all of it.
+   * reference into a disk's file survives that, because the index holds the whole reference.
    */
   #unlessLost(place: ChunkLocation | undefined): ChunkLocation | undefined {
     const isLost =

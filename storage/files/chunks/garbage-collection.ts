@@ -54,7 +54,10 @@ export type CollectionPorts = {
   readonly files: HeldFiles
   readonly damage: Pick<ChunkDamage, 'forgetUnused' | 'noteBadPlace' | 'noteBadRecord' | 'remainsIds'>
   readonly checkpoint: () => Promise<void>
-  /** Makes a checkpoint, and also fails if records were lost since the hold was taken. */
+  /**
+   * Makes a checkpoint, which syncs new records and adds them to the index. It also fails if the disk has lost records
+   * since `hold` was taken.
+   */
   readonly sync: (hold: Hold) => Promise<void>
   readonly places: (ids: readonly ChunkId[]) => Promise<(ChunkLocation | undefined)[]>
   readonly placeOf: (id: ChunkId) => Promise<ChunkLocation | undefined>
@@ -72,7 +75,10 @@ export type CollectionPorts = {
 }
 
 const PAGE = 1_024
-/** The most chunk locations of victim segments that are held in memory: 10 MiB, or about 25 segments. */
+/**
+ * The most chunk locations of victims (the segment files that are to be cleaned) that are held in memory: 10 MiB, or
+ * about 25 segments.
+ */
 const VICTIM_CHUNKS_MAX = 64 * 1024
 /**
  * The number of chunks removed from the index in one synced batch: 150 KiB of LevelDB's log. A lookup that comes
@@ -82,8 +88,8 @@ const FORGET_MAX = 4_096
 /** The number of chunks (16 MiB) that are copied out of a deleted disk's file before their space in that file is freed. */
 const EVACUATED_MAX = 64
 /**
- * If only patches need a base, a patch on it may take at most this share of the whole frame. Otherwise the chunk is
- * stored whole, so such bases add at most this share.
+ * A patch stores a chunk as its differences from a base chunk. If only patches need that base, a patch may take at most
+ * this share of its chunk's whole frame. Otherwise the chunk is stored whole, so such bases add at most this share.
  */
 const UNUSED_BASE_SHARE = 0.25
 
@@ -128,8 +134,8 @@ export async function collect(given: CollectionPorts, collection: Collection): P
         .catch(unlessDiskFull)
     await sweep.countFreed(orphans)
     const victims = await sweep.victims(collection)
-    // If the last segment is a victim it must be sealed, and the frames that it got since the checkpoint must be in the
-    // index.
+    // If the last segment is to be cleaned, it must be closed to new writes, and the frames that it got since the
+    // checkpoint must be in the index.
     if (victims.some(({ segment }) => segment === Math.max(...segments.sizes().keys()))) {
       await segments.seal()
       await store.checkpoint()
@@ -255,7 +261,8 @@ class Sweep {
         )
       else
         for (let at = 0; at < kept.length; at += EVACUATED_MAX) {
-          // Copying out of a base stops when the store runs out of space, because the base may be on a larger disk.
+          // Copying chunks out of a deleted disk's base file stops when the store runs out of space, because the base
+          // may be on a larger disk.
           if (orphan.under === undefined && !(await this.#store.segments.hasRoom())) return
           const some = kept.slice(at, at + EVACUATED_MAX)
           await this.#clear(some, (used) => this.#copyAll(used, (each) => this.#evacuate(each)))
@@ -384,7 +391,8 @@ class Sweep {
   async #copy(entry: Entry): Promise<void> {
     const [id, place] = entry
     const { chunkBytes, link } = place
-    // A reference into a file has no frame to read, because the index holds all of it.
+    // A chunk that is stored as a reference into a disk's file has no frame to read, because the index holds the whole
+    // reference.
     const frame = fileOf(place) === undefined ? await this.#store.segments.read(id, place) : new Uint8Array(0)
     // A frame that changed on disk is as good as missing: its chunk can be fetched again.
     if (frame === undefined) await this.#store.damage.noteBadRecord(id, place)

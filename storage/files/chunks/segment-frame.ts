@@ -25,7 +25,10 @@ export const HEAD_BYTES = 8
 const MAGIC = 0x47574346
 const PLAIN = 1
 const ENCRYPTED = 2
-/** The number that is added to a record's version if the record has a link. */
+/**
+ * The number that is added to a record's version if the record has a link, which points to a patch's base chunk or into
+ * a disk's file.
+ */
 const LINKED = 2
 export const LINK_BYTES = 37
 const PATCH = 1
@@ -57,7 +60,7 @@ export const baseOf = (place: ChunkLocation | undefined): ChunkId | undefined =>
 export const fileOf = (place: ChunkLocation | undefined): number | undefined =>
   place?.link !== undefined && 'file' in place.link ? place.link.file : undefined
 
-/** Returns the position in its file that a reference points to, or 0 for other records. */
+/** Returns the chunk's position in a disk's file if the record refers to such a file, or 0 for other records. */
 export const positionOf = ({ link }: ChunkLocation): number =>
   link !== undefined && 'file' in link ? link.position : 0
 
@@ -90,7 +93,7 @@ export type Header = {
   readonly frameBytes: number
   readonly chunkBytes: number
   readonly crc: number
-  /** The size of the record's link, or 0 if it has none. */
+  /** The size of the record's link (its pointer to a base chunk or into a disk's file), or 0 if it has none. */
   readonly linkBytes: number
 }
 

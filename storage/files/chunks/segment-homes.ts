@@ -78,8 +78,8 @@ export class SegmentHomes {
   }
 
   /**
-   * Reconciles the links with the files in the pools. Call it once the pools are present. Segments of a pool that was
-   * given up become empty files, so that their numbers are not reused.
+   * Reconciles the segments' symbolic links with the files in the pools. Call it once the pools are present. Segments
+   * of a pool that was given up become empty files, so that their numbers are not reused.
    */
   async tidy(): Promise<void> {
     const names = new Map<string, ReadonlySet<string>>()

@@ -278,7 +278,7 @@ class SegmentFiles implements Segments {
         why: 'it is missing in its pool',
       })
     const frame = exists ? frameIn(record, id, this.#keys) : undefined
-    // The borrowed buffer is returned unless the frame uses it. A decrypted frame has a buffer of its own.
+    // The read buffer goes back to the buffer pool unless the frame uses it. A decrypted frame has a buffer of its own.
     if (frame?.buffer !== buffer) giveBack(record)
     return frame
   }

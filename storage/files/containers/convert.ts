@@ -95,8 +95,8 @@ export async function convert(
 }
 
 /**
- * Encodes the settings. If they are too large because of thousands of accounts, only root and the image's own user are
- * kept. Other users can still be named by their numeric ids.
+ * Encodes a container's settings. If they are too large because of thousands of accounts, only root and the image's own
+ * user are kept. Other users can still be named by their numeric ids.
  */
 function encoded(settings: ContainerSettings): Buffer {
   const [user, group] = settings.user.split(':')

@@ -26,13 +26,13 @@ import type { Workspace } from './workspace.ts'
 export type Unpacked = { readonly root: string; readonly run: RunSettings; readonly digest: string }
 
 export const OWN_ARCH = archNamed(process.arch) ?? 'x86-64'
-/** The limit on nested indexes: one for an archive, one for the image, and two to spare. */
+/** The limit on nested OCI image indexes: one for an archive, one for the image, and two to spare. */
 const INDEXES_MAX = 4
 
 export const digestOf = (content: Buffer | string): string => `sha256:${hash('sha256', content)}`
 const hexOf = (digest: string): string => digest.slice('sha256:'.length)
 
-/** Follows indexes down to the manifest for the architecture. */
+/** Follows OCI image indexes down to the manifest for the architecture. */
 export async function findManifest(
   top: string,
   read: (digest: string) => Promise<Buffer>,

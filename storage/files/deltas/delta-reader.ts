@@ -23,8 +23,8 @@ import type { Stores } from '../import/ingest.ts'
 export type DeltaStores = Stores & { readonly chunks: Pick<FileChunkStore, 'beginDeltas' | 'salvage'> }
 
 /**
- * The number of chunks that are cached for each delta. Reads go through the disk in order, so they need the same one or
- * two chunks again and again.
+ * The number of chunks that are cached for each delta (the changed blocks of a disk). Reads go through the disk in
+ * order, so they need the same one or two chunks again and again.
  */
 const KEPT_CHUNKS = 2
 

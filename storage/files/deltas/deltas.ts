@@ -1,8 +1,9 @@
 /**
- * Writes deltas (storage/images/disk-delta.ts) into the chunk store, and makes one delta or the image of a disk from a chain of them.
+ * Writes deltas (storage/images/disk-delta.ts) into the chunk store, and makes one delta or the image of a disk from a
+ * chain of them.
  *
- * Invariant: zeros never stand in silently for a block that the store has lost. A resolved image lists the chunk of such a block as
- * damaged, and a joined delta is not made at all.
+ * Invariant: zeros never stand in silently for a block that the store has lost. An image that is computed from deltas
+ * lists the chunk of such a block as damaged, and a joined delta is not made at all.
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { DiskImage, DiskState } from '../../../protocols/disk-state.ts'
@@ -22,7 +23,7 @@ type Options = Pick<ImportOptions, 'onProgress' | 'pace' | 'signal'> & {
 }
 
 /**
- * Stores a delta with the given layout in the chunk store.
+ * Stores a delta (the changed blocks of a disk) with the given layout in the chunk store.
  * @param read Reads the disk from which the delta's blocks come.
  */
 export async function storeDelta(

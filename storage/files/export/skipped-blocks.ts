@@ -57,7 +57,8 @@ async function fingerprintsFor(
       const count = blockCount(chunkLength(listed, index))
       return await toPromise<Uint8Array>((done) => sources.lists.read(image, first, count, done))
     } catch {
-      // The image was deleted meanwhile, or its list is damaged too. Another image may have the chunk.
+      // The image was deleted meanwhile, or its list of block fingerprints is damaged too. Another image may have the
+      // chunk.
     }
   return undefined
 }

@@ -67,7 +67,10 @@ export class DamagedChunks {
     }
   }
 
-  /** Sets the ids of the chunks that `read` could not read completely. Call it when all chunks are in the draft. */
+  /**
+   * Sets the ids of the chunks that `read` could not read completely. Call it when all chunks are in the draft of the
+   * new manifest.
+   */
   async settle(draft: Pick<ManifestDraft, 'set'>): Promise<void> {
     const salvage = this.#salvage
     if (salvage === undefined || this.#unreadable.size === 0) return

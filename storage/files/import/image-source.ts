@@ -248,7 +248,7 @@ class Opening {
       throw this.#invalid(`a ${kind.format} image cannot be read from a stream`)
     const copy = await copyToScratch(this.#scratch, stream, this.#terms.signal)
     this.closers.push(copy.close)
-    // The stream's checks can run already, because only the copy is read from here on.
+    // The stream's integrity checks can run already, because only its temporary copy is read from here on.
     await this.#confirmNow()
     const file = await open(copy.path, 'r')
     this.closers.push(() => file.close())
@@ -294,7 +294,7 @@ class Opening {
     this.#isWithinBound = packed.part.length * RATIO_MAX[by] <= IMAGE_BYTES_MAX
     if (this.#isWithinBound) return
     const bytes = await leastUnpackedBytes(by, packed)
-    // The limit has some slack, because an archive or a VHD is a little larger than its disk.
+    // The limit on an image's size has some slack here, because an archive or a VHD is a little larger than its disk.
     if (bytes > IMAGE_BYTES_MAX + 1024 ** 3) throw this.#invalid(tooLarge(`at least ${bytes}`))
   }
 
@@ -407,7 +407,10 @@ class Opening {
   }
 }
 
-/** The limit on nested layers. It allows for a compressed disk in an OVA, inside an archive that is itself compressed. */
+/**
+ * The limit on nested layers of compression and archives. It allows for a compressed disk in an OVA, inside an archive
+ * that is itself compressed.
+ */
 const DEPTH_MAX = 4
 /** The most files of an archive that are examined. An archive with more files holds a file system, and no disk. */
 const FILES_MAX = 1_000

@@ -111,7 +111,8 @@ export async function runJob(
     for (const [index, sha1] of scanned.pieces ?? []) pieces?.onPiece(index, sha1)
     newChunks = await newChunksOf({ disk, job }, scanned.hashes, store, inProgress)
     if (newChunks.length === 0) return []
-    // If chunks are stored by reference, only the first is compressed, to estimate the frame size of all.
+    // If chunks are stored as references into their disk's file, only the first is compressed, to estimate the frame
+    // size of all.
     const wanted = newChunks.slice(0, inPlace && 1).map(({ at }) => at)
     const bases = await Promise.all(
       wanted.map((at) => baseIn(store, inPlace ? undefined : likeAt?.(job[at] as number))),

@@ -191,7 +191,7 @@ type Task = {
   readonly source: Content
   /** The earlier image, which provides the chunks that are not read. */
   readonly base?: Manifest
-  /** Runs of chunks that are zeros, whatever the base has. */
+  /** Runs of chunks that are zeros, whatever the earlier image has there. */
   readonly zeros?: readonly Extent[]
   readonly damaged?: DamagedChunks
 }

@@ -17,13 +17,13 @@ import { type Ingested, ingestRanges, type Stores } from './ingest.ts'
 type Arguments = Required<Parameters<typeof ingestRanges>>
 
 /**
- * The largest share of the store's spare space that a block list may take. On a full disk all space is needed for the
- * image itself.
+ * The largest share of the store's spare space that a block list (the fingerprints of an image's blocks) may take. On a
+ * full disk all space is needed for the image itself.
  */
 const SPARE_SHARE_MAX = 1 / 8
 /**
- * The block list is made only if at least this share of the data has changed. Otherwise copying the rest of the list
- * would take longer than making the image.
+ * The new image's list of block fingerprints is made only if at least this share of the data has changed. Otherwise
+ * copying the rest of the list would take longer than making the image.
  */
 const CHANGED_SHARE_MIN = 1 / 32
 

@@ -95,7 +95,7 @@ const END = 0x1772_4538_5090n
  * about 35 bytes.
  */
 const RUN_BYTES_MAX = 64
-/** The most distinct blocks that are decompressed, which takes a tenth of a second each. */
+/** The most distinct bzip2 blocks that are decompressed to estimate a file's size, which takes a tenth of a second each. */
 const RUNS_MAX = 8
 
 /**

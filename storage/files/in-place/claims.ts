@@ -27,7 +27,7 @@ export class Claims {
   readonly #needed: Needed
 
   /**
-   * Returns the claims for one pool.
+   * Returns one pool's claims: the rules for which chunks the store may keep in that pool's disk files.
    * @param folder The folder of the store's hard links in that pool (held-files.ts).
    */
   static async of(store: CollectionPorts, folder: string, needed: Needed): Promise<Claims> {

@@ -40,7 +40,10 @@ export type HeldFile = {
   readonly under: number | undefined
 }
 
-/** A held file that garbage collection does not treat as an orphan until this handle is disposed. */
+/**
+ * A disk file to which the chunk store refers, and which garbage collection does not empty until this handle is
+ * disposed.
+ */
 export type Pinned = HeldFile & Disposable
 export type Orphan = HeldFile & { readonly bytes: number }
 
@@ -122,7 +125,8 @@ export class HeldFiles {
   }
 
   async #link(folder: string, path: string, under: HeldFile | undefined): Promise<HeldFile> {
-    // The number is random instead of sequential, because folders that are not attached also use numbers.
+    // The file's number is random instead of sequential, because link folders that the store has not read yet also use
+    // numbers.
     const number = randomInt(NO_FILE + 1, 2 ** 32)
     if (this.#files.has(number)) return this.#link(folder, path, under)
     const name = under === undefined ? `${number}.raw` : `${number}.on-${under.number}.qcow2`
@@ -153,7 +157,7 @@ export class HeldFiles {
   }
 
   /**
-   * Reads a range of a held file without verifying the content.
+   * Reads a range of a disk file to which the chunk store refers, without verifying the content.
    * @throws GodwitError IO when the file is absent.
    */
   async read(number: number, position: number, length: number): Promise<ReadPart> {
@@ -201,8 +205,8 @@ export class HeldFiles {
 }
 
 /**
- * Punches holes in an orphaned base from `from` to `end`, except for the extents in `kept`, which must be in ascending
- * order.
+ * Punches holes in a deleted disk's base file from `from` to `end`, except for the extents in `kept`, which must be in
+ * ascending order.
  */
 export async function punchAround(
   { path }: Orphan,
@@ -219,7 +223,7 @@ export async function punchAround(
   await punchUnlessOpen(path, gaps)
 }
 
-/** Frees the disk space of these chunks in an orphaned file by punching holes. */
+/** Frees the disk space of these chunks in a deleted disk's file by punching holes. */
 export async function punchChunks({ path, under }: Orphan, chunks: readonly Extent[]): Promise<void> {
   if (under === undefined) return punchUnlessOpen(path, chunks)
   const holes: Extent[] = []

@@ -40,7 +40,10 @@ import { writeAt } from '../system/full-writes.ts'
 const MIB = 1024 ** 2
 /** The most bytes of changed blocks that wait in memory for the sync of their batch. */
 const BATCH_BYTES = 16 * MIB
-/** A batch has at most this many chunks. With scattered writes, hashing them takes a few seconds. */
+/**
+ * The most chunks in one batch of merging an overlay into its base. With scattered writes, hashing them takes a few
+ * seconds.
+ */
 const BATCH_CHUNKS = 1_024
 const NOTHING = new Uint8Array(0)
 
@@ -336,7 +339,10 @@ export class InPlace {
     return { compared: await workers.inWorker('compare', { ...terms, from }), mends }
   }
 
-  /** Saves the old chunk if something needs it. Returns the new chunk if that should become a reference into the base. */
+  /**
+   * Saves the old chunk, which the merge is about to overwrite in the base file, if something needs it. Returns the new
+   * chunk if that should become a reference into the base.
+   */
   async #changeRecords(
     { base, claims, file, held, isInPlace, isTight, marked }: Merging,
     { length: chunkBytes, position }: ChunkAt,

@@ -28,7 +28,7 @@ type FileParts = { readonly file: number; readonly parts: readonly Part[] }
 export type Overlaid = {
   readonly base: FileParts
   readonly overlay: FileParts
-  /** The fingerprints of the base's parts, if they are known. */
+  /** The block fingerprints of the ranges that are read from the base file, if they are known. */
   readonly baseFingerprints?: Uint8Array | undefined
 }
 
@@ -38,7 +38,7 @@ type Contents = { readonly before: Uint8Array; readonly after: Uint8Array }
 export type Comparison = {
   readonly chunks: readonly ChunkAt[]
   readonly from: Overlaid | Contents
-  /** A patch is made of a chunk in which at most this share of the bytes differs. */
+  /** A chunk's old content is kept as a patch against its new content only if at most this share of the bytes differs. */
   readonly patchShareMax: number
 }
 

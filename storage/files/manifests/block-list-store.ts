@@ -1,5 +1,6 @@
 /**
- * Stores block lists in files beside the manifests (storage/images/block-list.ts).
+ * Stores block lists (the fingerprints of an image's blocks) in files beside the manifests
+ * (storage/images/block-list.ts).
  *
  *   draft ──set──▶ NAME.partial, with holes ──finish: sum, sketch, fsync──▶ IMAGE.blocks
  *
@@ -32,7 +33,7 @@ import { writeAt, writeAtSync } from '../system/full-writes.ts'
 
 const FILE = /^([0-9a-f]{64})\.blocks$/
 const DRAFT = /\.blocks\.[0-9-]+\.partial$/
-/** The number of fingerprints that are read at once to verify a list. */
+/** The number of fingerprints that are read at once to verify an image's block list. */
 const PART_BLOCKS = 128 * 1024
 const TAIL_BYTES_MAX = 4 + 1 + SKETCH_FINGERPRINTS_MAX * FINGERPRINT_BYTES
 
@@ -111,7 +112,7 @@ class FileBlockLists implements BlockLists {
           close()
           try {
             if (fault !== undefined) throw fault
-            // The list would be too large, so the image gets none.
+            // The list of block fingerprints would be too large, so the image gets none.
             if (blocks > BLOCK_LIST_BLOCKS_MAX) return
             await seal(path, { image, blocks, written })
             await rename(path, this.#pathOf(image))
@@ -199,7 +200,10 @@ async function verify(path: string, image: ImageId): Promise<void> {
   }
 }
 
-/** Completes a file that already has its fingerprints: writes the sketch and the header, and syncs the file. */
+/**
+ * Completes a file that already has its fingerprints: writes the sketch (a sample by which similar images are found)
+ * and the header, and syncs the file.
+ */
 async function seal(
   path: string,
   { image, blocks, written }: { image: ImageId; blocks: number; written: ReadonlySet<number> },

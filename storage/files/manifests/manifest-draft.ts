@@ -41,7 +41,10 @@ export class DraftFile {
    * further.
    */
   isDoubtful = false
-  /** The groups that have non-zero hashes, or `undefined` for a resumed file, in which they are unknown. */
+  /**
+   * The manifest's groups of chunks that have non-zero hashes, or `undefined` for a resumed file, in which they are
+   * unknown.
+   */
   readonly #written: Set<number> | undefined
 
   constructor(path: string, size: DiskSize, file: FileHandle, isNew: boolean) {
@@ -69,7 +72,7 @@ export class DraftFile {
   }
 
   /**
-   * Computes the tree, and syncs and closes the file.
+   * Computes the manifest's Merkle tree, and syncs and closes the file.
    *
    * @throws GodwitError IMAGE_INVALID when the result is not `image`
    */

@@ -176,9 +176,9 @@ export class FileHashes implements Hashes {
     const at = (part % GROUP_PARTS) * HASH_BYTES
     const found = this.leaves(Math.floor(part / GROUP_PARTS)).subarray(at, at + HASH_BYTES)
     const chunks = partChunks(this.#size, part)
-    // A part of zeros is recognized by its leaf, without a read. Most parts of a sparse disk are zeros.
+    // A manifest part of zeros is recognized by its Merkle leaf, without a read. Most parts of a sparse disk are zeros.
     if (chunks === PART_CHUNKS && Buffer.compare(ZERO_LEAF, found) === 0) return ZERO_PART
-    // The leaf is copied, because loading the part may evict the leaf's page.
+    // The Merkle leaf is copied, because loading the manifest part may evict the leaf's page from the cache.
     const leaf = new Uint8Array(found)
     return this.#load(this.#key + part, chunks, (into) => {
       this.#pages.part(part, into)

@@ -65,7 +65,7 @@ const OPENED_MAX = 64
 const SMALL_BYTES = 1024 * 1024
 /** The size of one read from a manifest file of version 1. */
 const READ_BYTES = 256 * 1024
-/** The number of parts that are read before yielding to the event loop, which takes about a millisecond. */
+/** The number of manifest parts that are read before yielding to the event loop, which takes about a millisecond. */
 const WALK_PARTS = 64
 
 /**
@@ -127,7 +127,8 @@ class FileManifestStore implements ManifestStore {
         retainTables(this.#parts, head.tables)
         this.#shared.set(image, [...head.tables])
       } catch (error) {
-        // A manifest that cannot be read now may still be intact and use any slot, so all slots are then retained.
+        // A manifest that cannot be read now may still be intact and use any slot in the file of shared pages, so all
+        // slots are then retained.
         if (failureOf(error).code !== 'DATA_CORRUPT') isUncertain = true
       }
     }
@@ -313,7 +314,7 @@ class FileManifestStore implements ManifestStore {
       const head = await draft.seal(image)
       return await this.#change(head.image, async () => {
         // An intact shared manifest of the same image is kept instead of the draft, because its readers rely on its
-        // slots.
+        // slots in the file of shared pages.
         if (this.#shared.has(head.image) && this.#isIntact(head.image)) {
           await unlink(draft.path)
           return this.#get(head.image)
@@ -324,7 +325,7 @@ class FileManifestStore implements ManifestStore {
         return this.#add(head)
       })
     } catch (error) {
-      // Keep the groups that arrived for another attempt, once the disk has space.
+      // The groups of hashes that have arrived are kept for another attempt, once the disk has space.
       const keeps =
         draft.path.endsWith(DRAFT) && failureOf(error).code !== 'IMAGE_INVALID' && !draft.isDoubtful
       await (keeps ? draft.close() : draft.remove()).catch(() => {})
@@ -337,7 +338,8 @@ class FileManifestStore implements ManifestStore {
     return this.#change(head.image, async () => {
       const held = await this.#get(head.image).catch(() => undefined)
       if (held !== undefined) return held
-      // If writing fails the file may exist all the same, so its slots stay in use until the next start.
+      // If writing fails the manifest's file may exist all the same, so its slots in the file of shared pages stay in
+      // use until the next start.
       retainTables(this.#parts, head.tables)
       await writeWhole(this.#pathOf(head.image), (file) => file.writeFile(encodeShared(head)))
       this.#setShared(head.image, head)
@@ -350,8 +352,8 @@ class FileManifestStore implements ManifestStore {
   }
 
   /**
-   * Records which slots an image's manifest uses, and releases those of its previous file. That file must already be
-   * durably replaced or deleted.
+   * Records which slots in the file of shared pages an image's manifest uses, and releases those of its previous file.
+   * That file must already be durably replaced or deleted.
    */
   #setShared(image: ImageId, head: SharedHead | undefined): void {
     const earlier = this.#shared.get(image)

@@ -25,8 +25,8 @@ import { fileFailure, syncFolder } from '../system/durable.ts'
 export class PartFile {
   readonly path: string
   /**
-   * The number of failed syncs. Linux reports a failure only once, so drafts use this count to fail if they wrote
-   * before it.
+   * The number of failed syncs. Linux reports a failure only once, so unfinished manifests (drafts) use this count to
+   * fail if they wrote before it.
    */
   failedSyncs = 0
   #fd: number | undefined

@@ -38,7 +38,7 @@ export class SharedDraft {
   readonly #size: DiskSize
   readonly #base: Base
   readonly #failedSyncs: number
-  /** The slot of each changed part. */
+  /** For each changed part of the manifest, its slot in the file of shared pages. */
   readonly #changed = new Map<number, number>()
   /** The slots and the tables to which this draft holds references. */
   readonly #slots: number[] = []
@@ -82,7 +82,7 @@ export class SharedDraft {
   }
 
   /**
-   * Computes the tree, and syncs its pages.
+   * Computes the manifest's Merkle tree, and syncs its pages.
    * @throws GodwitError IMAGE_INVALID when the result is not `image`
    */
   async seal(image: ImageId | undefined): Promise<SharedHead> {

@@ -21,7 +21,7 @@ const VERSION = 3
 const TABLE_BYTES = (1 + GROUP_PARTS + 1) * 4
 
 export type SharedHead = ManifestHead & {
-  /** The slot of each group's table. */
+  /** For each group of the manifest, the slot of the group's page table in the file of shared pages. */
   readonly tables: readonly number[]
 }
 

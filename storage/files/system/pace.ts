@@ -5,11 +5,14 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /**
- * The length of the pause after a turn, as a multiple of the turn's duration. A turn on a busy disk takes longer, so
- * the pause then grows too.
+ * The length of the pause after a turn (one short step of background work), as a multiple of the turn's duration. A
+ * turn on a busy disk takes longer, so the pause then grows too.
  */
 const REST_PER_TURN = 1
-/** How long the answer to whether the work is urgent is cached. No pause is longer, so a change is noticed in time. */
+/**
+ * How long the answer to whether the background work is urgent is cached. No pause is longer, so a change is noticed in
+ * time.
+ */
 const ASK_MS = 500
 /**
  * Background writes are synced after this many bytes, which a disk writes in a few milliseconds. A guest's flush has to
@@ -34,7 +37,7 @@ export class Pace {
     return this.#answer.isUrgent
   }
 
-  /** Runs one turn of the work. A turn must not wait for another turn. */
+  /** Runs one turn, a short step of the background work. A turn must not wait for another turn. */
   async turn<T>(work: () => Promise<T>): Promise<T> {
     if (await this.isUrgent()) return work()
     const turn = this.#lastTurn.then(() => this.#afterRest(work))

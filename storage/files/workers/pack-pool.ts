@@ -38,7 +38,7 @@ const HEAP_MIB = 32
  * up to 300 ms on a slow CPU.
  */
 const IDLE_MS = 5_000
-/** If work returns within this time, as for a recovery point every 30 s, the workers wait this long for more. */
+/** If work returns within this time, as for a recovery point every 30 s, idle workers stay alive this long. */
 const PERIOD_MS_MAX = 40_000
 
 export class PackPool {

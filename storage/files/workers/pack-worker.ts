@@ -106,7 +106,10 @@ type Tasks = {
   /** Makes a patch from `base` to `frame`. Here and in `join`, the result is empty if too much of the chunk changes. */
   readonly patchOn: (job: { readonly base: PatchBase; readonly frame: Uint8Array }) => Uint8Array
   readonly join: (job: { readonly patches: readonly Uint8Array[]; readonly chunkBytes: number }) => Uint8Array
-  /** Rebuilds a chunk's content from its chain. The result is empty if the content does not match `id`. */
+  /**
+   * Rebuilds a chunk's content from its chain: a whole chunk and the patches on top of it. The result is empty if the
+   * content does not match `id`.
+   */
   readonly content: (chunk: { readonly id: ChunkId; readonly chain: Chain }) => Uint8Array
   /**
    * Rebuilds a chunk as one frame, which is empty in the form `none`. Returns no frame if the content does not match

@@ -16,7 +16,7 @@ const CHOICES: Readonly<
   images: async () => [...new Set([...(await namesOf('images')), ...(await namesOf('catalog'))])],
 }
 
-/** A forecast reads disks and tests the link, so it waits for a pause in the typing. */
+/** The forecast of a move reads disks and tests the link, so it waits for a pause in the typing. */
 const TYPING_MS = 600
 
 export const closeForm = (): void => byId('form').replaceChildren()

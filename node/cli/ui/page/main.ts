@@ -29,7 +29,7 @@ const SNAPSHOTS_AGAIN_MS = 10_000
 let snapshotsAgain: ReturnType<typeof setTimeout> | undefined
 let data: PageData | undefined
 let chosen: Chosen | undefined
-/** The order that has just created a VM. The VM's panel opens when the VM appears in the page's data. */
+/** The page's request that has just created a VM. The VM's panel opens when the VM appears in the page's data. */
 let awaited: Order | undefined
 
 function subject(): string {
@@ -110,7 +110,8 @@ async function drawSnapshots(): Promise<void> {
  * @param snapshot The snapshot to which the button belongs, if any.
  */
 function act(action: string, snapshot = ''): void {
-  // A VM that is not listed takes no action, because another VM may have taken its name.
+  // No action runs on a VM that is missing from the page's current list of VMs, because another VM may have taken its
+  // name.
   if (chosen?.kind === 'vm' && !data?.vms.includes(chosen.last as Vm)) return
   if (['console', 'take', 'screen'].includes(action)) return openViewer(action, { name: subject, isUp })
   closeForm()

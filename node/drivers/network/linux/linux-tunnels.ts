@@ -57,7 +57,10 @@ type Found = {
   readonly echo: Listener
   readonly peers: Record<TunnelPath, ReadonlyMap<string, WireguardPeer>>
   routes: ReadonlyMap<string, string>
-  /** The direct path's byte counters by public key, at the last reading. `packets` is the device's total at that time. */
+  /**
+   * The byte counters of the WireGuard device for direct tunnels, by public key, at the last reading. `packets` is the
+   * device's total at that time.
+   */
   bytes: Map<string, number>
   packets: number
 }
@@ -237,8 +240,8 @@ export class LinuxTunnels {
     }
     this.#plans = plans
     this.#written = written
-    // The plans are not synced, because a reboot removes the devices anyway. A failed write is ignored, so that tunnels
-    // work on a full disk.
+    // The file with the tunnels' plans is not synced, because a reboot removes the devices anyway. A failed write is
+    // ignored, so that tunnels work on a full disk.
     await writeFile(`${this.#file}.new`, written).then(
       () => rename(`${this.#file}.new`, this.#file),
       () => {},

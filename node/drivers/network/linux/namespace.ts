@@ -36,8 +36,8 @@ export class Namespace {
     const found = await Namespace.find(file)
     if (found !== undefined) return found
     const holder = startDaemon(file, 'unshare', ['--net', pathOf('sleep'), 'infinity'])
-    // Waits until the holder has left the host's namespace. Before that, a command for the new namespace would change
-    // the host's own network.
+    // Waits until the process that holds the new namespace has left the host's namespace. Before that, a command for
+    // the new namespace would change the host's own network.
     await waitFor('unshare', async () => {
       if (!(await isAlive(holder))) throw setupFailure('unshare', 'only root can make a network namespace')
       return readlinkSync(`/proc/${holder.pid}/ns/net`) !== readlinkSync('/proc/self/ns/net')
@@ -48,8 +48,8 @@ export class Namespace {
   }
 
   /**
-   * The command prefix that enters this namespace. It throws if the holder has ended, because a process of the host may
-   * have reused its pid.
+   * The command prefix that enters this namespace. It throws if the process that holds the namespace has ended, because
+   * a process of the host may have reused its pid.
    */
   get enter(): string[] {
     if (startTimeOf(this.pid) !== this.#holder.startTime)
@@ -100,8 +100,8 @@ export class Namespace {
   }
 
   /**
-   * Stops the holder. The namespace and its devices disappear only with the last process inside, so the caller must
-   * stop the other processes too.
+   * Stops the process that keeps the namespace alive. The namespace and its devices disappear only with the last
+   * process inside, so the caller must stop the other processes too.
    */
   remove(): Promise<void> {
     return stopDaemon(this.#file)

@@ -1,4 +1,4 @@
-/** What a host must have for networks. */
+/** Checks what a host must have to run Godwit's virtual networks. */
 import { existsSync } from 'node:fs'
 import { networkInterfaces, release } from 'node:os'
 import type { Failure } from '../../../../protocols/errors.ts'
@@ -32,7 +32,7 @@ export function hostAddresses(): { device: string; address: string; cidr: string
         .map(({ address, cidr }) => ({ device, address, cidr: cidr ?? address })),
     )
   } catch {
-    // A sandbox may forbid netlink sockets.
+    // No addresses are reported if a sandbox forbids the netlink sockets through which they are read.
     return []
   }
 }

@@ -102,7 +102,7 @@ export class LinuxRouter {
       this.#setRoutes()
       this.#setNames()
     } catch {
-      // `converge` meets the same failure, and reports it.
+      // The error is dropped here, because the router's next `converge` meets the same failure and reports it.
       this.#isKnown = false
     }
   }
@@ -156,7 +156,7 @@ export class LinuxRouter {
       if (wasKnown) return this.#serveGuests(plan)
       throw error
     })
-    // The DNS forwarder and the laptops' device come last, because guests can start without them.
+    // The DNS forwarder and the WireGuard device for laptops come last, because guests can start without them.
     await keepDnsmasq(
       this.#file('forwarder.pid'),
       forwarderConfig(this.wiring, textOf('/etc/resolv.conf', 'utf8')),
@@ -397,7 +397,10 @@ export class LinuxRouter {
     return batches.routesOf(plan, this.wiring, this.#devices, (host) => this.#terms.underlay.addressOf(host))
   }
 
-  /** Sets the routes from the newest plan, so that a slow `converge` cannot undo a `steer`. */
+  /**
+   * Sets the routes from the newest plan, so that a slow `converge` cannot undo a route that `steer` has changed
+   * meanwhile for a moving guest.
+   */
   #setRoutes(): void {
     if (this.#plan !== undefined) this.#routes?.set(this.#routesOf(this.#plan))
   }

@@ -14,8 +14,8 @@ import type { LinuxRouters } from './routers.ts'
 import type { Underlay } from './underlay.ts'
 
 /**
- * How long and how often a starting guest polls for its NIC, because the start may come before the plan that has the
- * NIC.
+ * How long and how often a starting guest polls for its NIC, because the start may come before the router's
+ * configuration has the NIC.
  */
 const PLAN = { withinMs: 10_000, lookMs: 50 }
 /** The PKCS #8 prefix before the 32 bytes of an X25519 private key. */

@@ -13,7 +13,10 @@ import { whyNoRouters } from './needs.ts'
 import { run, setupFailure } from './programs.ts'
 import { LinuxRouter, type RouterTerms } from './router.ts'
 
-/** The interval of repair passes. A pass that finds nothing wrong only reads /proc. */
+/**
+ * The interval of the passes that check and repair this host's routers. A pass that finds nothing wrong only reads
+ * /proc.
+ */
 const REPAIR_MS = 2_000
 /** The interval of checks for nftables tables that the host's firewall has flushed. Each check starts a program. */
 const TABLES_MS = 10_000

@@ -25,8 +25,8 @@ export const hashed = (id: string): number => 1 + (hash('sha256', id, 'buffer').
 
 export class Numbering {
   /**
-   * The concatenated ids of the hosts whose hash collided, so that they got another number. While this text is
-   * unchanged, no host's number has changed.
+   * The concatenated ids of the hosts whose hash collided, so that they got another number for their tunnel addresses.
+   * While this text is unchanged, no host's number has changed.
    */
   readonly displaced: string = ''
   readonly #numbers = new Map<PeerId, number>()

@@ -21,7 +21,10 @@ import { type Numbering, OCTETS, RELAYED_PORT, VXLAN } from './tunnel-layout.ts'
 import { addWireguard } from './wireguard.ts'
 
 const INNER_MTU = NETWORK_MTU + VXLAN.bytes
-/** The direct path has a larger MTU, because it also carries the relayed path's packets with their headers and padding. */
+/**
+ * Direct WireGuard tunnels have a larger MTU, because they also carry the packets of relayed tunnels with their headers
+ * and padding.
+ */
 const MTUS = { direct: INNER_MTU + 62, relayed: INNER_MTU, mesh: INNER_MTU }
 /** The timeout for resolving an endpoint's name. It is short, because changes to all tunnels wait for the lookup. */
 const LOOKUP_MS = 2_000

@@ -34,8 +34,8 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
     `dhcp-option-force=option:mtu,${NETWORK_MTU}`,
     ...cards
       .flatMap(({ address, mac, name, vm }) => {
-        // Guests are matched by tap, because a fork has the MAC of its original. The host name is a separate option,
-        // because in dhcp-host a name such as `ignore` or `5m` would be a keyword.
+        // Guests are matched by tap, because a VM that replaces a lost VM (a fork) has the MAC of its original. The
+        // host name is a separate option, because in dhcp-host a name such as `ignore` or `5m` would be a keyword.
         const tag = `tag:${tapOf(wiring, vm)}`
         return [`dhcp-host=${mac},${tag},${address}`, `dhcp-option=${tag},12,"${name}"`]
       })

@@ -80,7 +80,7 @@ type Devices = {
    * them.
    */
   readonly earlier: readonly string[]
-  /** The earlier devices on which forwarding was already on. */
+  /** The host's devices on which forwarding was on before the routers turned it on. */
   readonly forwarding: readonly string[]
   /** The bridges whose frames pass the forward hook, because of br_netfilter. */
   readonly filtered: readonly string[]

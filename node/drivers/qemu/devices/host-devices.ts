@@ -208,7 +208,7 @@ export class HostDevices {
   }
 }
 
-/** Reads the claim in a machine folder. A claim from an earlier boot of the host is ignored. */
+/** Reads a guest's claim on host devices from its machine folder. A claim from an earlier boot of the host is ignored. */
 async function readClaim(folder: string): Promise<Claim | undefined> {
   const claim = await readJson(join(folder, CLAIM_FILE), claimSchema)
   return claim && claim.boot === (await bootId()) ? claim : undefined

@@ -212,7 +212,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
     foresee(vm, state) {
       const foresee = async (): Promise<void> =>
         folders.on(folders.wished(vm), (here) => here.foresee(vm, state))
-      // Writing ahead only saves time, so its failure is ignored. `stage` reports any real fault.
+      // Writing a base file while its image is still being fetched only saves time, so its failure is ignored. `stage`
+      // reports any real fault.
       foresee().catch(() => {})
     },
     unstage: withDone(async (vm: VmId) => {
@@ -249,7 +250,8 @@ export async function openDisks(options: FoldersOptions): Promise<QemuDisks> {
       folders.in('vms', vm, async (here) => {
         const images = changes.flatMap(({ image }) => image ?? [])
         await using _bases = await here.expect(images)
-        // A QEMU that runs cannot be given the socket of a base that is not complete.
+        // The base files are completed first, because a running QEMU cannot be given the socket that serves an
+        // incomplete base.
         await here.completeBases(vm, images)
         await alone('vms', vm, () => captures.run(vm, undefined, () => change(here, vm, changes, open)))
       }),

@@ -6,9 +6,9 @@ import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, FileAccess, MachinePaths, OpenedFile, QemuMachine } from '../machine.ts'
 
 /**
- * The NBD timeouts for a served base (../disks/files/base-files.ts). When the serving process ends the peer starts a
- * new process, but the peer itself may be down for days. A failed read would harm the guest, so reads wait for up to a
- * year.
+ * The NBD timeouts for a base that is read from a socket until its file is complete (../disks/files/base-files.ts).
+ * When the serving process ends the peer starts a new process, but the peer itself may be down for days. A failed read
+ * would harm the guest, so reads wait for up to a year.
  */
 const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }
 

@@ -49,9 +49,12 @@ const recordSchema = z.object({
    * is in their internal snapshots. With `files` it is in the files, which have received synchronous writes.
    */
   whole: z.enum(['point', 'snapshots', 'files']),
-  /** The time of the consistent content, or an earlier time. */
+  /** The time from which the copy's consistent disk content dates, or an earlier time. */
   atMs: z.number(),
-  /** The id of the latest session. The session is open while the daemon runs. */
+  /**
+   * The id of the latest session in which the copy receives the guest's writes. The session is open while the copy's
+   * qemu-storage-daemon runs.
+   */
   session: z.string().optional(),
   /** The firmware variables in base64, if they are newer than the recovery point's variables. */
   variables: z.string().optional(),
@@ -87,8 +90,8 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
   return (addressFor) => ({
     of: (vm) => files.describe(vm),
     all: () => [...files.held.keys()].flatMap((vm) => files.describe(vm) ?? []),
-    // Creation has its own queue. Writing a base may take hours, and a `close` of the earlier copy must not wait for
-    // that.
+    // The creation of copies does not share the queue of their other operations. Writing a base may take hours, and a
+    // `close` of the earlier copy must not wait for that.
     create: withDone((id: string, point: Point) =>
       inTurnToMake(point.vm, async () => {
         const made = await files.make(id, point)
@@ -242,7 +245,7 @@ class CopyFiles {
     if (found !== session)
       throw new GodwitError({ code: 'STALE', what: 'the session', expected: session, found: found ?? 'none' })
     const wasSettled = held.record.whole === 'files'
-    // A repeated call writes the record again, because the sync of the first call may have failed.
+    // A repeated call writes copy.json again, because the sync of the first call may have failed.
     await this.#change(vm, { whole: 'files', atMs: Date.now() })
     if (wasSettled) return
     // A failed deletion is ignored. Leftover snapshots only take space until the next `open` or `promote`.

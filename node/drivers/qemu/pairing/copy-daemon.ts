@@ -31,8 +31,8 @@ import { exportName, keyFileIn, writeKey } from './copy-address.ts'
 const PROGRAM = 'qemu-storage-daemon'
 const SOCKETS = join(import.meta.dirname, 'copy-sockets.pl')
 /**
- * The time that the daemon gets to quit before it is killed. It is short because it delays a failover. A killed daemon
- * loses no flushed data, and only leaks some clusters.
+ * The time that a synchronous copy's qemu-storage-daemon gets to quit before it is killed. It is short because it
+ * delays a failover. A killed daemon loses no flushed data, and only leaks some clusters.
  */
 const QUIT_MS = 300
 

@@ -24,7 +24,7 @@ export const EARLIER = because(
 
 export const UNFENCED: FenceState = { canFence: true, isFenced: false, isFrozen: false }
 
-/** Returns the state of a guest's fence. It never fails. */
+/** Returns the state of a guest's fence, which freezes the guest when its lease ends. It never fails. */
 export async function readFence(folder: MachineFolder, { guest, keeper }: Processes): Promise<FenceState> {
   const [[able], [pid = 0, startTime = 0]] = await Promise.all([
     numbersIn(folder.file('keeper')),

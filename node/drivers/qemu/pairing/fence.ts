@@ -21,8 +21,8 @@ import { EARLIER, readFence, writeFence } from './fence-files.ts'
 import { because, type Reason } from '../../../../protocols/causes.ts'
 
 /**
- * The time to wait for the keeper's watcher to react. It starts within milliseconds and polls ten times a second, but
- * may need seconds on a busy host.
+ * The time to wait for a reaction of the watcher process (keeper.sh) that freezes and thaws the guest. It starts within
+ * milliseconds and polls ten times a second, but may need seconds on a busy host.
  */
 const WATCHER_MS = 5_000
 

@@ -23,8 +23,8 @@ import { waitFor } from '../../common/waits.ts'
 import { addKey, type KeyPlace } from './copy-address.ts'
 
 /**
- * The name of an empty block node that marks that the CPUs were paused for the link. Unlike a marker file, it needs no
- * disk space.
+ * The name of an empty block node that marks that the CPUs were paused because of the guest's link to its synchronous
+ * copy. Unlike a marker file, it needs no disk space.
  */
 export const PAUSE = 'pair-pause'
 export const IS_CONNECTION = /^(replica|fill)\d+$/

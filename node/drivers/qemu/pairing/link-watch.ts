@@ -9,8 +9,8 @@ import { connect } from 'node:net'
 
 const ASK_MS = 500
 /**
- * The number of silent intervals after which the server counts as lost. The guest may stall for that long, 2 s.
- * Intervals are counted instead of time, so that a stalled peer does not blame the server.
+ * The number of silent intervals after which the NBD server of a synchronous copy counts as lost. The guest may stall
+ * for that long, 2 s. Intervals are counted instead of time, so that a stalled peer does not blame the server.
  */
 const SILENT_MAX = 4
 /** The client's flags (fixed newstyle), and the option NBD_OPT_ABORT. Without them the server logs an error. */

@@ -76,12 +76,12 @@ type LinkedGuest = {
 export class GuestLink {
   onChange: () => void = () => {}
   readonly #guest: LinkedGuest
-  /** Serialises the changes of the link. */
+  /** Serialises the changes of the guest's link to its synchronous copy. */
   readonly #inTurn = turns()
   /** The state of the link, which counts as broken until QEMU has reported its block nodes. */
   #link: Omit<Link, 'isFenced'> = { state: 'broken', why: 'its QEMU does not answer', tracks: undefined }
   #found: Promise<void> | undefined
-  /** The controller that is aborted when the link is cut. */
+  /** The controller that is aborted when the connections to the synchronous copy are cut. */
   #session = new AbortController()
   /** Whether the link has paused the guest's CPUs, as the marker node PAUSE records in QEMU. */
   #hasStopped = false
@@ -261,7 +261,8 @@ export class GuestLink {
         await qmp.execute('stop')
       }
       await work()
-      // A suspended guest may have woken meanwhile and hit an I/O error on the dummy node, so it is resumed too.
+      // A suspended guest may have woken meanwhile and hit an I/O error while its disk was detached, so it is resumed
+      // too.
       if (this.#hasStopped || (await statusOf(qmp, FIND_MS)) === 'io-error') await qmp.execute('cont')
       if (this.#hasStopped) await remove(qmp, PAUSE).catch(() => {})
       this.#hasStopped = false
@@ -270,7 +271,8 @@ export class GuestLink {
 
   async #markStop(qmp: Qmp): Promise<void> {
     if (this.#hasStopped) return
-    // The flag is set first, because QEMU still executes a command whose answer has timed out.
+    // The CPUs are noted as paused before QEMU is asked, because QEMU still executes a command whose answer has timed
+    // out.
     this.#hasStopped = true
     await qmp.execute('blockdev-add', { driver: 'null-co', 'node-name': PAUSE })
   }
@@ -284,7 +286,7 @@ export class GuestLink {
       const error = String(data['error'] ?? data['reason'])
       // During a catch-up, the backup job's filter can fail a write without any report from the quorum.
       if (name === 'BLOCK_IO_ERROR' && isCatchingUp) this.#fail(qmp, whyFailed(error))
-      // QEMU delays repeated reports by up to a second, so a report may belong to an earlier link.
+      // QEMU delays repeated error reports by up to a second, so a report may belong to an earlier link to a copy.
       if (name !== 'QUORUM_REPORT_BAD' || atMs < sinceMs) return
       if (IS_CONNECTION.test(String(data['node-name']))) this.#fail(qmp, whyFailed(error))
       else if (isCatchingUp) this.#fail(qmp, `its own disk has failed: ${error}`)
@@ -297,7 +299,7 @@ export class GuestLink {
     const { signal } = this.#session
     let flushes: Flushes = new Map()
     const forget = async (): Promise<void> => {
-      // The step is skipped while the fence has frozen QEMU, which would not answer.
+      // The dirty bitmaps are not trimmed while an expired lease keeps QEMU frozen, because QEMU would not answer.
       const answers = await this.#guest.connected().then(Boolean, () => false)
       if (answers && !signal.aborted) flushes = await forgetFlushed(qmp, exports, flushes, signal)
     }

@@ -97,7 +97,10 @@ export async function track(qmp: Qmp, copy: string): Promise<void> {
   )
 }
 
-/** Deletes the copy bitmaps of each disk that has an inconsistent bitmap, because QEMU refuses to grow such a disk. */
+/**
+ * Deletes the dirty bitmaps that track the synchronous copy from each disk that has an inconsistent bitmap, because
+ * QEMU refuses to grow such a disk.
+ */
 export const dropInconsistent = (qmp: Qmp, nodes: readonly DiskNode[]): Promise<void> =>
   transact(
     qmp,

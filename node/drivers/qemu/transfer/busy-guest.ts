@@ -37,7 +37,10 @@ const PAUSE_MS_MAX = 2_000_000
  */
 const PAUSES_MS = { first: 30, last: 1_000, doublesAfter: 3_000 }
 
-/** The first pause allowed in a direct stream. No codec shrinks the data there, so QEMU's estimate of the pause is right. */
+/**
+ * The initial downtime limit for a migration straight from QEMU to QEMU. No codec shrinks the data there, so QEMU's
+ * estimate of the pause is right.
+ */
 const DIRECT_FIRST_MS = 120
 
 const allowPause = (qmp: Qmp, ms: number): Promise<unknown> =>

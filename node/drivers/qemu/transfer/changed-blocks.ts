@@ -105,7 +105,7 @@ export async function restoreBitmaps(qmp: Qmp): Promise<void> {
     if (!kept.startsWith(KEPT)) return []
     const name = SINCE + kept.slice(KEPT.length)
     const restore = [bitmapAction('add', node, name, { persistent: true }), mergeAction(node, name, [kept])]
-    // The kept bitmap is obsolete if a newer image already has a persistent bitmap.
+    // The in-memory dirty bitmap from the transfer is obsolete if a newer image already has a persistent bitmap.
     const isOld = others.some((other) => other.startsWith(SINCE))
     return [...(isOld ? [] : restore), bitmapAction('remove', node, kept)]
   })

@@ -69,8 +69,8 @@ export async function receiveGuest(
     await qmp.execute('nbd-server-stop')
     await arrived()
     isHere = true
-    // The direct migration's settings are reset once the guest is woken, because a peer of an earlier release would not
-    // reset them.
+    // QEMU's multifd and TLS settings are reset once this host has taken over the guest, because a peer of an earlier
+    // release would not reset them.
     if (direct !== undefined)
       guest.woken.then(() => Promise.all([forgetKey(guest.keyPlace), usePlainStream(qmp)])).catch(() => {})
   }

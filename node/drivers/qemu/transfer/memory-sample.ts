@@ -8,13 +8,13 @@ import type { Qmp } from '../qmp.ts'
 import type { Arch } from '../../../vm/hardware.ts'
 
 /**
- * The number of sampled pages. With it the prediction for a Debian server is off by about 7 %. QEMU prints a page in
- * one to five milliseconds.
+ * The number of sampled pages. With it the predicted size of a Debian server's migration is off by about 7 %. QEMU
+ * prints a page in one to five milliseconds.
  */
 const SAMPLE_PAGES = 1_024
 /** The pages are read in these passes over the whole memory. Each number is the first page of a pass. */
 const PASSES = [0, 1]
-/** A slow or busy host begins no second pass after this time, because an operator waits. */
+/** A slow or busy host begins no second pass of sampling the guest's memory after this time, because an operator waits. */
 const SAMPLE_MS = 1_000
 /** The number of page requests in flight, so that QEMU prints the next page while the peer parses the previous page. */
 const PAGES_AT_ONCE = 4
@@ -53,7 +53,7 @@ async function readPage(qmp: Qmp, address: number): Promise<Uint8Array> {
   const text = z.string().parse(await qmp.execute('human-monitor-command', { 'command-line': line }))
   const page = Buffer.alloc(BLOCK_BYTES)
   page.write(text.replaceAll(/\s*^[^:]*: 0x| 0x/gm, ''), 'hex')
-  // The words were printed with their highest byte first.
+  // QEMU's monitor prints each 64-bit word with its highest byte first.
   return page.swap64()
 }
 

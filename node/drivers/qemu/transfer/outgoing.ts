@@ -79,12 +79,14 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     // The connection is closed first. QEMU writes the last of the memory under its global lock, and answers no command
     // until that write has failed.
     transfer.hangUp()
-    // If the rollback fails because QEMU does not answer, the guest is reported as held.
+    // If the rollback fails because QEMU does not answer, the guest is reported as `held`, which means paused for the
+    // handover.
     await leaving.takeBack().catch(() => {})
     pauses.close()
     await transfer.close()
     if (sending.direct !== undefined) await usePlainStream(qmp).catch(() => {})
-    // The bitmaps of a paused guest that was taken back cannot be restored yet, because its disks are still inactive.
+    // The dirty bitmaps of a paused guest whose move was rolled back cannot be restored yet, because its disks are
+    // still inactive.
     if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
     free()
     await ended()
@@ -197,7 +199,8 @@ class Transfer {
       if (failureOf(error).code !== 'TIMEOUT') this.#broken.reject(error)
     })
     await this.#unbroken(completed)
-    // A drained socket is enough, because some versions of QEMU close their end only some ms later.
+    // The memory counts as sent once QEMU's socket is drained, even if it is still open, because some versions of QEMU
+    // close their end only some ms later.
     if (memory) await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
     this.#hasCompleted = true
     await this.#unbroken(migrationStream.memoryEnded())
@@ -241,7 +244,8 @@ class Transfer {
   #landing(finished: Promise<void>): Promise<void> {
     const { name, migrationStream } = this.#sending
     const landing = within(`the pause of ${name}`, STILL_MS, () => finished)
-    // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
+    // The caller adds its handler later. Until then this rejection handler keeps a failure from ending the process as
+    // an unhandled rejection.
     landing.catch(() => migrationStream.close())
     return landing
   }

@@ -37,7 +37,7 @@ export class Pauses {
     return this.#stoppedAtMs
   }
 
-  /** Resolves with the first `stoppedAtMs`. */
+  /** Resolves with the time at which the move first pauses the guest. */
   get began(): Promise<number> {
     return this.#began.promise
   }

@@ -7,7 +7,7 @@ import { more } from './links.ts'
 import { html, type Markup, name } from './markup.ts'
 import { bar } from './signs.ts'
 
-/** The most sites that one row lists until the user expands the table. */
+/** The most sites that one row of a fleet's table lists until the user expands the table. */
 const SITES = 40
 
 const toneOf = (state: string): string =>

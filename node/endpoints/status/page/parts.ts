@@ -24,6 +24,6 @@ const PARTS: Readonly<Record<string, (data: PageData, look: Look) => Hole>> = {
   hosts,
 }
 
-/** The markup of each part. */
+/** Returns the HTML of each part of the status page, with the id of its element. */
 export const draw = (data: PageData, look: Look): [id: string, markup: string][] =>
   Object.entries(PARTS).map(([id, part]) => [id, put(part(data, look))])

@@ -33,7 +33,7 @@ export function plot(values: readonly (number | null)[]): Markup | '' {
   const last = known.at(-1)
   if (first === undefined || last === undefined || known.length < 2) return ''
   const points = known.map((each) => `${each.at} ${each.y}`).join('L')
-  // The sides of the area lie outside of the picture, where their stroke is not seen.
+  // The sides of the sparkline's filled area lie outside of the picture, where their stroke is not seen.
   return html`<svg
     class="plot"
     viewBox="0 0 ${values.length - 1} 20"

@@ -89,7 +89,8 @@ function whyNotLost(
 function* findReplica(context: Context, { drill, site }: Order, vm: KnownVm): Routine<Replica> {
   if (!vm.hasReplica) refuse({ code: 'NO_POINT', vm: vm.name, which: 'in a replica at another site' })
   const catalog = yield* findPoints(context, vm.id, false)
-  // Points on the site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a real loss.
+  // Recovery points on the lost site's own hosts are ignored. Those hosts answer during a drill, but would be gone in a
+  // real loss.
   const isElsewhere = ({ peer }: { peer: PeerId }): boolean =>
     context.agreement.mesh.state.peers[peer]?.site !== site.id
   const points = catalog.points

@@ -30,7 +30,7 @@ export type Remains = {
    */
   readonly silentMs: number | undefined
   readonly isListed: boolean
-  /** The VMs whose home is still that site. */
+  /** The VMs that still belong to the lost site. */
   readonly vms: readonly KnownVm[]
   readonly missing: readonly string[]
 }
@@ -55,7 +55,8 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   const { agreement, copies, observation, points, ports, startedMs } = context
   const { state } = agreement.mesh
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
-  // Membership is consulted as well as the digest's age, because a quiet site may publish nothing for hours.
+  // Membership is consulted as well as the age of the site's last published digest, because a quiet site may publish
+  // nothing for hours.
   const missed = peersOfSite(state, site).flatMap((peer) => {
     const sinceMs = observation.liveness.silent.get(peer)
     if (observation.liveness.reachability(peer).reachable) return 0

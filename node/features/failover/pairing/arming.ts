@@ -1,6 +1,6 @@
 /**
- * Decides whether a VM whose copy is in sync may be armed, which it may only while a takeover is really possible. The
- * code is pure.
+ * Decides whether a VM whose copy is in sync may be armed for automatic takeover by its standby, which it may only
+ * while a takeover is really possible. The code is pure.
  */
 import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../../../protocols/limits.ts'
 import { firstDefined } from '../../../base/collections.ts'
@@ -28,7 +28,7 @@ export type Conditions = {
 
 export const SOON = because('temporary', `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`)
 
-/** The reasons against arming a VM. The first reason that applies is reported. */
+/** The reasons against arming a VM for automatic takeover by its standby. The first reason that applies is reported. */
 const OBSTACLES: readonly ((c: Conditions) => Reason | false | undefined)[] = [
   (c) => !c.isAutomatic && because('other', 'its failover is not automatic'),
   (c) => c.isStopping && because('temporary', 'the peer of its host is stopping'),

@@ -17,8 +17,8 @@ export type Pairs = {
 }
 
 /**
- * Disarms both roles before the peer stops. Calls `done` once the peer neither holds nor renews a lease, or after
- * DISARM_STOP_MS.
+ * Turns off automatic takeover before the peer stops, both for its own VMs and for the VMs whose standby it is. Calls
+ * `done` once the peer neither holds nor renews a lease, or after DISARM_STOP_MS.
  */
 export const disarm = ({ host, standby }: Pick<Pairs, 'host' | 'standby'>, done: () => void): void =>
   all([host, standby], (half, next) => half.disarm(next), done)

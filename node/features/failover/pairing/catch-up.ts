@@ -32,7 +32,10 @@ const STALE_MAX = 20
 export class CatchUp {
   /** The id of the copy that the standby should have. */
   copy: string | undefined
-  /** The standby's session, while the guest is paired with it. */
+  /**
+   * The id of the session in which the standby receives the guest's writes. It is set while the guest is linked to its
+   * copy.
+   */
   session: string | undefined
   isSettled = false
   /** The failure of the latest attempt, and the time since which attempts have been failing. */
@@ -109,8 +112,8 @@ export class CatchUp {
   }
 
   *#pair({ vm }: PairNote, address: CopyAddress): Routine {
-    // The seed point is released. From here on the driver stops tracking blocks that the copy has, so the point could
-    // not seed another copy.
+    // The recovery point from which the standby's copy was made is released. From here on the driver stops tracking
+    // blocks that the copy has, so the point could not seed another copy.
     this.#endSeed()
     this.session = address.session
     this.isSettled = false

@@ -50,8 +50,8 @@ export type Sight = {
   /** Whether the standby knows that the copy has caught up. */
   readonly isSettled: boolean
   /**
-   * Whether the keeper enforces the recorded lease with a fence. `isWaived` means that the standby has promised never
-   * to take the VM under that lease.
+   * Whether the guest's keeper process will freeze the guest when the recorded lease ends. `isWaived` means that the
+   * standby has promised never to take the VM under that lease.
    */
   readonly isFenced: boolean
   readonly isWaived: boolean
@@ -89,7 +89,7 @@ const STEPS: readonly (readonly [Exclude<Step['kind'], 'write'>, (note: PairNote
   ['settle', (note, s) => note.state === 'behind' && s.link?.state === 'paired' && isLinkWanted(note, s)],
 ]
 
-/** Whether a guest may start, or go on without its copy. */
+/** Whether a guest may start, or keep running without its synchronous copy. */
 export const isFree = (note: PairNote | undefined): boolean =>
   note === undefined || (note.lease === undefined && note.state === 'behind')
 
@@ -126,12 +126,16 @@ export const IN_DOUBT = because(
   "its host and its site's log were both restored, and a host that has not reported since may have taken it over",
 )
 
-/** Returns the pair record to write next, or undefined if the current record is up to date. */
+/**
+ * Returns the next version of this host's record of the VM's standby and lease (the pair record), or undefined if the
+ * current record is up to date.
+ */
 function nextNote(sight: Sight): PairNote | undefined {
   const { agreed, epoch, generation, incarnation, note, standby, vm } = sight
   const n = Math.max(note?.n ?? 0, agreed?.n ?? 0) + 1
   if (agreed?.standby !== undefined && isForgotten(sight)) {
-    // A proposal that arms the VM may still be in flight. Its number would directly follow the committed number.
+    // A proposal that arms the VM may still be in flight. Its sequence number would directly follow that of the
+    // committed pair state.
     const armed = agreed.state === 'armed' ? agreed.n : agreed.n + 1
     const lease = { epoch, n: armed, generation: agreed.generation, standby: agreed.standby }
     const terms = { state: 'behind', standby: agreed.standby, reserves: agreed.reserves } as const
@@ -139,15 +143,16 @@ function nextNote(sight: Sight): PairNote | undefined {
   }
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
-  // A restored record keeps its old incarnation until the log confirms the grant, because the restored grant may lack
-  // the log's epoch.
+  // A pair record from a restored data folder keeps the folder's old incarnation number until the site's log confirms
+  // this host's grant, because the restored grant may lack the log's epoch.
   const known = sight.isPlaced ? incarnation : (note?.incarnation ?? incarnation)
   const terms = { vm, epoch, incarnation: known, ...termsOf(sight) }
   const isOvertaken = note !== undefined && (agreed?.n ?? -1) >= note.n && !isAgreed(note, sight)
   if (!isOvertaken && isDeepStrictEqual({ ...terms, n: note?.n }, held)) return undefined
   const isArming = terms.state === 'armed' && lease === undefined && standby !== undefined
   if (isArming) return { ...terms, n, lease: { epoch, n, generation, standby } }
-  // A lease covers only the pair state with its own number, so a state with a new number cannot stay armed.
+  // Each state of a host and standby pair has a sequence number, and a lease covers only one number. So a state with a
+  // new number cannot stay armed for automatic takeover.
   return { ...terms, n, ...(lease && { lease }), ...(terms.state === 'armed' && { state: 'synced' }) }
 }
 
@@ -176,8 +181,8 @@ function isReleased(note: PairNote, lease: NonNullable<PairNote['lease']>, sight
   const isRestored = note.incarnation !== sight.incarnation
   const isOfThisLog = lease.generation === generation && isPlaced
   const isOutdated = isOfThisLog && compareEpochs(epoch, lease.epoch) > 0
-  // A lease of an older epoch is dropped only once its guest has ended. The exception is a restored record, which may
-  // be older than the running guest.
+  // A lease of an older epoch is dropped only once its guest has ended. The exception is a lease from a restored data
+  // folder, which may be older than the running guest.
   if (isOutdated && (link === undefined || isRestored)) return true
   if (note.state === 'armed') return false
   if (isWaived) return true

@@ -52,7 +52,10 @@ export class PairHost {
     })
   }
 
-  /** Disarms this host's VMs before the peer stops. Calls `done` once no guest has a lease, or after DISARM_STOP_MS. */
+  /**
+   * Turns off the automatic takeover of this host's VMs before the peer stops. Calls `done` once no guest has a lease,
+   * or after DISARM_STOP_MS.
+   */
   disarm(done: () => void): void {
     this.#isStopping = true
     const isHeld = (): boolean =>
@@ -125,9 +128,9 @@ export class PairHost {
   }
 
   /**
-   * Keeps a guest unpaired for an operation that requires that. If the guest is unpaired, it stays so until the
-   * returned callback is called in place of `done`. Otherwise `done` gets BUSY, and the guest is unpaired for the
-   * caller's next attempt.
+   * Keeps a guest unpaired (not linked to its synchronous copy) for an operation that requires that. If the guest is
+   * unpaired, it stays so until the returned callback is called in place of `done`. Otherwise `done` gets BUSY, and the
+   * guest is unpaired for the caller's next attempt.
    */
   whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined {
     const paired = this.#pairedOf(vm)
@@ -151,8 +154,8 @@ export class PairHost {
   }
 
   /**
-   * Returns the pair record that replaces a restored record. It has a higher number than all known pair states, and no
-   * copy.
+   * Returns the pair record that replaces the record in a data folder restored from a backup. It has a higher sequence
+   * number than all known pair states, and no copy.
    */
   #freshNote(vm: VmId): PairNote | undefined {
     const { incarnation, site } = this.#ports
@@ -174,8 +177,8 @@ export class PairHost {
     for (const [vm, grant] of grants) {
       const record = site.state.vms[vm]
       const isPaired = this.#notes.of(vm) ?? (record && standbyOf(record)) ?? this.#ports.wishOf(grant)
-      // A fenced guest is handled even without a known pair, because a restored folder and a restored log may both
-      // predate its pairing.
+      // A guest with an enforced lease is handled even if no standby is recorded for it, because a restored data folder
+      // and a restored log may both predate its pairing.
       const isFenced = links.of(vm)?.isFenced === true
       if ((isPaired !== undefined || isFenced) && !this.#notes.isWriting(vm)) this.#advance(grant)
     }
@@ -248,7 +251,8 @@ export class PairHost {
     const written: Done<void> = (outcome) => {
       done(outcome)
       if (!outcome.ok) return
-      // The fence is lifted directly, which also covers a guest that the driver cannot adopt.
+      // The fence, which freezes the guest when its lease ends, is lifted directly. That also covers a guest that the
+      // driver cannot adopt.
       if (had !== undefined && note.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
       if (had === undefined && note.lease !== undefined) this.#leases.renew()
       this.#ports.changed()

@@ -1,5 +1,6 @@
 /**
- * Renews the leases of this host's guests at their standbys, and extends their fences.
+ * Renews the leases of this host's guests at their standbys, and extends their fences, the deadlines at which the
+ * guests are frozen.
  *
  * Invariant: a fence ends LEASE_MS after a confirmed renewal was *sent*. The standby counts from when it confirms,
  * which is later.
@@ -17,7 +18,7 @@ type Lease = NonNullable<PairNote['lease']>
 /** The in-memory state of one lease. */
 type Held = {
   readonly lease: Lease
-  /** When the newest confirmed renewal was sent. */
+  /** The time at which the newest lease renewal that the standby has confirmed was sent. */
   renewedMs: number
   /** When this process first had the lease. */
   readonly sinceMs: number

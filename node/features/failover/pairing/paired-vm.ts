@@ -21,12 +21,15 @@ import { StandbyChoice } from './standby-choice.ts'
 import { atHost, because, type Reason } from '../../../../protocols/causes.ts'
 import { forGossip, reasonOf } from '../../../base/reasons.ts'
 
-/** The time for which a guest is kept unpaired for a caller that got BUSY. The caller retries within this time. */
+/**
+ * The time for which a guest is kept unlinked from its synchronous copy for a caller that got BUSY. The caller retries
+ * within this time.
+ */
 const ASK_AGAIN_MS = 5_000
 
 export class PairedVm {
   readonly catchUp: CatchUp
-  /** The result of the latest call of `look`. */
+  /** The state of the VM's link, lease and standby at the latest call of `look`. */
   sight: Sight | undefined
   isUnpairing = false
   readonly #ports: HostPorts
@@ -53,7 +56,7 @@ export class PairedVm {
     Object.assign(this.#alone, { why, untilMs: this.#ports.clock.nowMs() + ASK_AGAIN_MS })
   }
 
-  /** Keeps the guest unpaired until the returned function is called. */
+  /** Keeps the guest unlinked from its synchronous copy until the returned function is called. */
   keepAlone(why: string): () => void {
     Object.assign(this.#alone, { why, count: this.#alone.count + 1, untilMs: 0 })
     return () => void this.#alone.count--
@@ -111,7 +114,8 @@ export class PairedVm {
     const kind = mark === undefined || isWell ? '' : FAULTS[mark.state]
     if (kind !== this.#fault.kind)
       this.#fault = { kind, sinceMs: clock.nowMs(), since: new Date(clock.wallMs()).toISOString() }
-    // A stuck disarming is reported once the rest of the lease has passed, because the guest is frozen then.
+    // A VM whose automatic takeover cannot be turned off is reported once the rest of the lease has passed, because the
+    // guest is frozen then.
     const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
     const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
     if (mark === undefined) return undefined

@@ -75,9 +75,9 @@ export type HostPorts = Shared & {
   readinessOf?(vm: VmId): Readiness
   /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): Reason | undefined
-  /** Makes the point from which the standby makes its copy. */
+  /** Makes the recovery point from which the standby makes its synchronous copy. */
   seed(vm: VmId, done: Done<Point>): void
-  /** Releases a seed point, from which no more copies will be made. */
+  /** Releases a recovery point that was made for a standby's copy, once no more copies will be made from it. */
   spendSeed?(point: Point): void
 }
 
@@ -92,7 +92,10 @@ export type StandbyPorts = Shared & {
    * UEFI variables.
    */
   unpack(point: Point, done: Done<Uint8Array | undefined>): void
-  /** The highest epoch of the VM in this host's log, grant and promise. */
+  /**
+   * Returns the highest ownership epoch of the VM in this host's log, in its grant, and in its promise not to run the
+   * VM again.
+   */
   highestEpoch(vm: VmId): Epoch | undefined
   hasGrant(vm: VmId): boolean
   /** Looks up the VM's disks. While they are unknown, a copy of the VM may exist although `copies` does not list it. */

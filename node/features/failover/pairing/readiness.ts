@@ -42,7 +42,7 @@ export class Readiness {
     this.#vm = vm
   }
 
-  /** The last answer of a host, if it has given one. */
+  /** Returns a host's last answer to whether it could start the VM, if it has answered. */
   of(host: PeerId): Answer<'pair.prepare'> | undefined {
     return this.#answers.get(host)
   }

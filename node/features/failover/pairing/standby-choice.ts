@@ -104,8 +104,8 @@ export class StandbyChoice {
       (wish.isAutomatic && !this.hasRoom(record)) || isLacking(host) || this.whyRuledOut(record) !== undefined
     if (!isLost && !isUseless && !isUnnamed && !isUnfit) return
     this.#searchMs = clock.nowMs() + SEARCH_MS
-    // Hosts that cannot start the VM are excluded only when a working standby is being improved on. A copy on such a
-    // host is better than no copy, and the rule may name that host.
+    // Hosts that cannot start the VM are excluded only when the search is for a better standby than a working one. A
+    // copy on such a host is better than no copy, and the VM's protection rule may name that host.
     const lacking = isLost || isUseless || isUnnamed ? [] : Object.keys(site.state.hosts).filter(isLacking)
     const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host, ...lacking])
     if ('why' in found) {

@@ -25,7 +25,7 @@ export type Sight = {
   readonly record: SiteVm | undefined
   /** The standby's local record for the VM. A record from before the data folder was replaced counts as undefined. */
   readonly note: StandbyNote | undefined
-  /** The id of this host's copy. */
+  /** The id of this host's synchronous copy of the VM's disks. */
   readonly copy: string | undefined
   /** Whether this host has a grant of the VM, which the log may have lost. */
   readonly hasGrant: boolean
@@ -75,8 +75,8 @@ export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
   note?.bar?.takes !== undefined && note.bar.generation === generationOf(site) && isBarred(note.bar, arming)
 
 /**
- * Returns whether only a forced takeover can still succeed. That is so when the log has the barred pair state or a
- * later state, and that state is not armed.
+ * Returns whether only a forced takeover can still succeed. That is so when the log has the pair state whose lease this
+ * standby refuses to renew, or a later state, and that state allows no automatic takeover.
  */
 function isOnlyForced({ note, record, site }: Sight): boolean {
   const bar = note?.bar

@@ -114,8 +114,8 @@ export class Standby {
       return done(ok(false))
     // The record of a forced takeover is left unchanged, because that takeover may still be committed.
     if (note === undefined || isTaking({ ...sight, note }, arming)) return done(ok(true))
-    // The bar of a void takeover is dropped, as in `#noteToOpen`. This log may never reach its epoch, so it would block
-    // every lease.
+    // The ban on lease renewals (the bar) is dropped if its takeover can never be committed, as in `#noteToOpen`. This
+    // log may never reach the bar's epoch, so the bar would block every lease.
     const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
     if (isVoid) this.#bars.delete(vm)
     const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
@@ -127,7 +127,10 @@ export class Standby {
     this.#runner.run(this.#open(order), done)
   }
 
-  /** Opens the copy, which is first made from the point if it is missing. The VM's host asks again until it has an address. */
+  /**
+   * Opens a synchronous copy for writes. A missing copy is first made from the recovery point. The VM's host asks again
+   * until it gets the copy's address.
+   */
   *#open(order: Params<'pair.open'>): Routine<Answer<'pair.open'>> {
     const { copies } = this.#ports
     const { copy, point, vm } = order
@@ -168,13 +171,14 @@ export class Standby {
   }
 
   /**
-   * Returns the record that is synced before the copy opens. Also lifts the in-memory bar on renewals if it belongs to
-   * a void takeover.
+   * Returns the record that is synced before the copy opens. Also lifts the in-memory ban on lease renewals if it
+   * belongs to a takeover that can never be committed.
    */
   #noteToOpen(order: Params<'pair.open'>): StandbyNote {
     const { incarnation, site } = this.#ports
     const { epoch, n, vm } = order
-    // `takes` is dropped from the bar, because a later pair state has voided that takeover.
+    // The proposed takeover (`takes`) is dropped from the record that bars lease renewals, because a later pair state
+    // in the log has voided that takeover.
     const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
     const generation = generationOf(site.state)
     const note = { vm, epoch, incarnation, generation, index: site.appliedIndex }
@@ -262,8 +266,8 @@ export class Standby {
     // running on the lost host.
     if (due.length > 0) this.#work.run('takes', (end) => this.#runner.run(this.#takeDue(due), end))
     const orphans = this.#notes.all().filter(({ vm }) => copies.of(vm) === undefined)
-    // Records are kept while a disk folder is unmounted. A copy in that folder could not become the VM's disks without
-    // the record of its takeover.
+    // The standby's records of missing copies are kept while a disk folder is unmounted. A copy in that folder could
+    // not become the VM's disks without the record of its takeover.
     for (const { vm } of orphans) if (this.#ports.lookUpDisks?.(vm) !== 'unknown') this.#forget(vm)
   }
 
@@ -272,8 +276,8 @@ export class Standby {
       const sight = this.#look(id)
       const copy = this.#ports.copies.of(id)
       if (sight.record === undefined || copy === undefined || !isTakeDue(sight)) continue
-      // A VM that must stay apart from this VM may have come here since it was armed. The log would then refuse the
-      // takeover.
+      // A VM that must stay apart from this VM may have come to this host since automatic takeover was turned on. The
+      // log would then refuse the takeover.
       if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) continue
       yield* attempt(this.#take(sight.record, copy, false))
     }
@@ -286,8 +290,8 @@ export class Standby {
     const generation = generationOf(site.state)
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const before = this.#notes.of(vm)?.bar
-    // A waiver is carried over, so that a failed forced takeover cannot turn into an automatic takeover. The VM's host
-    // may have continued without the copy.
+    // This standby's promise not to take the VM under its lease is carried over, so that a failed forced takeover
+    // cannot turn into an automatic takeover. The VM's host may have continued without the copy.
     const isWaived =
       isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
     const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }

@@ -68,7 +68,7 @@ function withDisksOfCopy({ copy, record }: Take): string {
     else if (gone && disk.volume !== undefined && (gone.volume ?? disk.volume) === disk.volume)
       removedDisks.push(gone)
     // With `isolation: vm` the disk loses `mountable`, because the guest's kernel may have written to it since the
-    // point (node/vm/mountable.ts).
+    // copy's recovery point (node/vm/mountable.ts).
     else disks.push({ ...disk, ...(mountable && present.isolation !== 'vm' && { mountable }) })
   }
   if (disks.length === 0) return writeSpec({ ...present, disks: copied.disks })

@@ -31,8 +31,8 @@ type Vm = Answer<'spare.survey'>['vms'][number]
 /** The bounds of the retry delay. The first retries are quick, because the site's VMs are down meanwhile. */
 const RETRY_MS = { first: 500, max: 30_000 }
 /**
- * The time after which a replacement is given up. By then the recovery points are not the points that the operator
- * agreed to start from.
+ * The time after which the replacement of a dead host by a spare is given up. By then the recovery points are not the
+ * points that the operator agreed to start from.
  */
 const GIVE_UP_MS = 24 * 3_600_000
 /**

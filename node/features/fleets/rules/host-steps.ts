@@ -39,7 +39,7 @@ export type HostStep = {
   readonly failure?: string
 }
 
-/** The time allowed for two reboots. During its trial a host may be silent for this long plus two deadlines. */
+/** The time allowed for two reboots. During its upgrade a host may be silent for this long plus two deadlines. */
 const REBOOTS_MS = 30 * 60_000
 
 /**
@@ -110,7 +110,8 @@ function progressOf({ deadlineMs, head, wanted, whyNotNow }: Facts, hosts: reado
   const due = passed.filter(({ progress }) => whyNotNow === undefined || !progress?.holdsLevel)
   const order = head.target?.isProven && due.length > 0 && { order: { kind: 'keep', hosts: due } as const }
   const noted = (hosts: readonly SeenHost[]): SeenHost[] => hosts.filter(({ progress }) => progress?.why)
-  // A host that has passed but reports a reason has failed to install the revision permanently, and tries again.
+  // A host that has passed its checks but reports a problem has failed to install the revision permanently, and tries
+  // again.
   if (order && noted(due).length > 0) return { ...about('blocked', noted(due)), ...order }
   return { ...about('current', noted(having('kept', 'passed'))), ...order }
 }

@@ -39,8 +39,8 @@ export const isConflict = ({ files, site, was }: LocalChange): boolean =>
   !isSame(files, was) && !isSame(files, site)
 
 /**
- * Returns whether a local change survives even a lock or a reset. Disk changes cannot be undone, and other VMs may
- * depend on a name.
+ * Returns whether a site's own change to a fleet's VM survives even if the fleet locks the key or resets the VM. Disk
+ * changes cannot be undone, and other VMs may depend on a name.
  */
 export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], key)
 
@@ -195,7 +195,7 @@ export function mergedDisks(
       ...(wanted.bus !== was.bus && { bus: wanted.bus }),
     }
   })
-  // Only new disks of the revision are added. A disk that the base has and the VM lacks was removed at the site, and
-  // stays removed.
+  // Only new disks of the revision are added. A disk that the previous revision's spec (`base`) has and the VM lacks
+  // was removed at the site, and stays removed.
   return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]
 }

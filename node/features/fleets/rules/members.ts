@@ -85,7 +85,7 @@ export const isStoppedByFleet = (placed: Placed): boolean =>
 const wasToRun = ({ member: { power }, vm }: Placed): boolean =>
   power.runs && power.askedMs === (vm.askedMs ?? 0)
 
-/** Returns an entry that sets the member's phase and drops its rollback target. */
+/** Returns a log entry that sets the update phase of a fleet's VM and drops its rollback target. */
 export function settled(member: Member, phase: Member['phase']): Entry {
   const { before: _, ...rest } = member
   return { member: { ...rest, phase } }
@@ -141,7 +141,7 @@ export function adopted(target: Target, index: number, vm: SiteVm): Entry {
   return { member: { ...member, phase: 'done', has, systems: systemsIn(own, target.replace) } }
 }
 
-/** Gives a member the number and the checks of a revision that produces the same VM, without changing the VM. */
+/** Gives a fleet's VM the number and the checks of a revision that produces the same VM, without changing the VM. */
 export const relabelled = (member: Member, target: Target): Entry => ({
   member: {
     ...member,

@@ -21,8 +21,8 @@ export function offered(
   const next = candidate && (isOpen || candidate === own) ? candidate : stable
   if (next === undefined || next.number < floor) return undefined
   if (next.number >= (target?.revision ?? 0)) return next
-  // The site keeps its newer target in two cases. A recovered mesh log may have lost the target. Or the target is
-  // superseded, and the site would roll back only to update again when its next wave opens.
+  // The site keeps its newer target revision in two cases. A recovered mesh log may have lost the target. Or the target
+  // is superseded, and the site would roll back only to update again when its next wave opens.
   const isLost = own === undefined && (target?.revision ?? 0) > (fleet.revisions.at(-1)?.number ?? 0)
   return isLost || (own?.end === 'superseded' && wave !== undefined) ? undefined : next
 }

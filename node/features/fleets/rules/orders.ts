@@ -44,15 +44,16 @@ export const ORDERS = {
 
   resume(site, fleet, _?: string, isFirst = false) {
     const { failed: last, ...head } = fleet.head
-    // A stuck VM with other system disks would only fail its checks again. An empty digest makes the fleet update it.
+    // A VM is stuck if it fails its checks even after a rollback. A stuck VM with other system disks would only fail
+    // its checks again. An empty digest makes the fleet update it.
     const { member } =
       placedIn(site, fleet).find((each) => each.member.phase === 'stuck' && isRestored(each)) ?? {}
     if (member !== undefined) return ok({ member: { ...member, has: { ...member.has, digest: '' } } })
     const stuck = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest === last?.digest)
     if (stuck !== undefined) return ok({ member: { ...stuck, phase: 'checking' } })
     if (head.isHeld || last) return ok({ head: { ...head, isHeld: false } })
-    // As the last resort, a stuck VM gets new system disks. Its rollback may have led to a broken system, for example
-    // when a recovered log has lost an update.
+    // As the last resort, a VM that fails its checks even after its rollback gets new system disks. Its rollback may
+    // have led to a broken system, for example when a recovered log has lost an update.
     const broken = fleet.members.find(({ has, phase }) => phase === 'stuck' && has.digest !== '')
     if (!isFirst || broken === undefined) return ok(undefined)
     return ok({ member: { ...broken, has: { ...broken.has, digest: '', userDataDigest: '' } } })

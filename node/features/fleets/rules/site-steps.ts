@@ -74,7 +74,10 @@ export type Facts = {
   /** Whether the feature level of the site's log allows storing how long checks have failed. */
   readonly keepsTrials: boolean
   readonly loads: readonly number[]
-  /** Returns whether a host has the target's images. `undefined` stands for a host that may get a new VM. */
+  /**
+   * Returns whether a host has the images of the target revision. A `host` of `undefined` stands for a host that may
+   * get a new VM.
+   */
   hasImages(host: PeerId | undefined): boolean
   pointOf(vm: SiteVm): DiskState | undefined
   /** Returns how long a guest has kept running since the fleet stopped it, or `undefined` once the guest is off. */
@@ -177,8 +180,8 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
   if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
     return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
-  // A stuck VM is still checked, because the site's staff may repair it. A hold stops the checks, which also keeps a
-  // rollback from undoing a repair.
+  // A VM that has failed even after its rollback is still checked, because the site's staff may repair it. `fleet hold`
+  // stops the checks, which also keeps a rollback from undoing a repair.
   if (
     vm.renewal === undefined &&
     (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
@@ -213,8 +216,8 @@ function wayBack({ facts, site }: Scene, placed: Placed): Entry {
 }
 
 /**
- * Returns whether the target has already failed at this site. A later candidate that produces the same VM counts as a
- * request to retry.
+ * Returns whether the target revision has already failed at this site. A later revision that produces the same VM
+ * counts as a request to retry.
  */
 const hasFailed = ({ failed, target }: Head, { digest, revision }: Target): boolean =>
   failed?.digest === digest && (failed.revision === revision || target?.isProven === true)
@@ -267,7 +270,7 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
   return { state: 'current', ...note, step: returnable && commit(settled(returnable, 'done')) }
 }
 
-/** Finds an adoptable VM that has the name of a deleted member, such as a VM that was restored from its backup. */
+/** Finds an adoptable VM that has the name of a deleted VM of the fleet, such as a VM that was restored from its backup. */
 function findOutsider({ fleet, site }: Scene, target: Target): SiteVm | undefined {
   const names = fleet.members
     .filter(({ index, phase, vm }) => index < target.count.max && phase !== 'released' && !site.vms[vm])
@@ -299,8 +302,8 @@ function updating(scene: Scene, target: Target, placed: Placed): Progress {
 }
 
 /**
- * Returns the next step in creating a missing VM. The member is committed before its VM, so that a new leader does not
- * create a second VM.
+ * Returns the next step in creating a missing VM. The fleet's record of the VM is committed before the VM itself, so
+ * that a new leader does not create a second VM.
  */
 function creating(scene: Scene, target: Target): Progress | undefined {
   const { facts, fleet, site } = scene
@@ -323,7 +326,10 @@ function creating(scene: Scene, target: Target): Progress | undefined {
   return undefined
 }
 
-/** Returns the next step in stopping the VMs of a pruned site. A VM with local changes is released to the site instead. */
+/**
+ * Returns the next step in stopping the VMs of a site that was removed from the fleet (pruned). A VM with local changes
+ * is released to the site instead.
+ */
 function pruning(scene: Scene, last: Target | undefined): Progress {
   const { all, facts, fleet, site } = scene
   const own = fleet.members.flatMap(({ phase, vm }) =>

@@ -16,7 +16,7 @@ export type Draft = Pick<Revision, 'fleet' | 'images' | 'project' | 'restores' |
 }
 
 export type Published = {
-  /** The answer of the operation `fleet.base`. */
+  /** The fleet's current state, on which the next revision builds, as the operation `fleet.base` returns it. */
   readonly base: {
     readonly mesh: string
     readonly next: number
@@ -55,7 +55,8 @@ export function planRevision(
   const stopping = pruned
     .filter((name) => !Object.hasOwn(stable?.pruned ?? {}, name))
     .map((name) => ({ name, values: stable?.sites[name]?.values ?? {} }))
-  // A pruned site does not test a new image, so it comes after the first wave of sites that run the image.
+  // A site that leaves the fleet and stops its VMs does not test a new image, so it comes after the first wave of sites
+  // that run the image.
   const planned = planWaves(waves, changed.length > 0 ? changed : stopping, new Set(base.available))
   if (changed.length > 0 && stopping.length > 0)
     (planned[Math.max(1, planned.length - 1)] ??= []).push(...stopping.map(({ name }) => name))

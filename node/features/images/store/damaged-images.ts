@@ -56,8 +56,8 @@ export class DamagedImages {
     const users = usersOf()
     const { points, vms } = users
     const isDamaged = (image: ImageId): boolean => this.#images.has(image)
-    // A disk's base image stays damaged until the next merge. But an intact later recovery point shows that the guest
-    // has overwritten the damaged part, so the VM is not reported.
+    // A disk's base image stays damaged until the disk's overlay is next merged into it. But an intact later recovery
+    // point shows that the guest has overwritten the damaged part, so the VM is not reported.
     const isOverwritten = (vm: string): boolean => {
       const newest = points.findLast(
         (point) =>

@@ -44,7 +44,7 @@ export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cos
 
 export class Downloads {
   readonly #ports: SwarmPorts
-  /** Runs the pulls. The runner is never stopped, so that every pull reports its end. */
+  /** Runs the image downloads. The runner is never stopped, so that every download reports its end. */
   readonly #runner: Runner
   readonly #swarm: Swarm
   readonly #sources: () => readonly PeerId[]

@@ -56,7 +56,7 @@ export class GarbageCollection {
       this.#ports.chunks.collect(terms, (outcome) => {
         this.#running = false
         done(outcome)
-        // `done` may have started another collection.
+        // The next queued garbage collection starts unless the callback `done` has already started one.
         if (!this.#running) this.#waiting.shift()?.()
       })
     }

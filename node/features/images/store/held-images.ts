@@ -19,13 +19,13 @@ type Ports = {
   readonly store: Store
 }
 
-/** The longest time that `list` waits for counts in progress. */
+/** The longest time that `list` waits while the stored chunks of images are being counted. */
 const WAIT_MS = 100
 
 export class HeldImages {
   readonly #ports: Ports
   readonly #held: Map<ImageId, HeldImage>
-  /** The images that wait to be counted, one after the other. */
+  /** The images whose stored chunks wait to be counted, one image after the other. */
   readonly #queue = new Set<ImageId>()
   #counting: Branch<void> | undefined
 
@@ -35,8 +35,8 @@ export class HeldImages {
   }
 
   /**
-   * Returns the cached counts, after counting the images that have no current count. A count that takes longer than
-   * WAIT_MS is missing or outdated in the result.
+   * Returns the cached count of each image's stored chunks, after counting the images that have no current count. A
+   * count that takes longer than WAIT_MS is missing or outdated in the result.
    *
    * @param images The images to count. A peer may hold thousands of other images for recovery points.
    */
@@ -71,15 +71,15 @@ export class HeldImages {
   }
 
   /**
-   * Returns whether the cached count is still valid. A complete image stays complete, because garbage collection keeps
-   * the chunks of every manifest.
+   * Returns whether the cached count of an image's stored chunks is still valid. A complete image stays complete,
+   * because garbage collection keeps the chunks of every manifest.
    */
   #isCurrent(image: ImageId): boolean {
     const held = this.#held.get(image)
     return held !== undefined && (held.missing === 0 || held.storeBytes === this.#ports.chunks.bytes())
   }
 
-  /** Counts the queued images, including images that are queued meanwhile. */
+  /** Counts the stored chunks of the queued images, including images that are queued meanwhile. */
   *#countQueued(): Routine {
     for (const image of this.#queue) {
       this.#queue.delete(image)

@@ -112,7 +112,10 @@ export class KeptCopies {
     return { copies, bytes: sizes.reduce((sum, bytes) => sum + bytes, diskBytes) }
   }
 
-  /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
+  /**
+   * Deletes the kept disks of a VM that has left, and manifests that have no reference after that. Fails with ONLY_COPY
+   * or BUSY if the copy has to stay.
+   */
   *delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion): Routine {
     const { disks, manifests } = this.#ports
     const { content, name } = copy
@@ -135,7 +138,7 @@ export class KeptCopies {
     }
   }
 
-  /** Measures all copies, and asks which peers hold their images. */
+  /** Measures the kept disks of all VMs that have left, and asks which peers hold their images. */
   *#survey(): Routine<{ kept: readonly KeptCopy[]; remote: ConfirmedCopies }> {
     yield* this.#measure()
     const kept = this.#ports.disks.keptCopies()

@@ -12,7 +12,10 @@ type Ports = {
   readonly siteOf?: ((peer: PeerId) => string | undefined) | undefined
 }
 
-/** The smallest download that counts as a measurement. The time of a smaller download is mostly round trips. */
+/**
+ * The smallest download that counts as a measurement of a link's speed. The time of a smaller download is mostly round
+ * trips.
+ */
 const MEASURED_BYTES_MIN = SPEED_TEST_BYTES
 /**
  * The share of a download that must come from one site for it to count as a measurement. A download from several sites
@@ -67,7 +70,8 @@ export class LinkSpeeds {
     { wireBytes, matchedBytes, links }: Pick<Report, 'wireBytes' | 'matchedBytes' | 'links'>,
     ms: number,
   ): void {
-    // A download that matched blocks is ignored, because much of its time is computation at the two peers.
+    // A download that reused local blocks does not count as a speed measurement, because much of its time is
+    // computation at the two peers.
     if (matchedBytes > 0 || wireBytes < MEASURED_BYTES_MIN || ms <= 0) return
     for (const [site, own] of Map.groupBy(links, ({ peer }) => this.#siteOf(peer)))
       if (own.reduce((sum, link) => sum + link.wireBytes, 0) >= SHARE_MIN * wireBytes)

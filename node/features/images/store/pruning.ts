@@ -95,7 +95,7 @@ export class Pruning {
       const freed = yield* this.#measureFreed(images)
       if (!dryRun && facts.whyUnknown() === undefined) yield* points.deleteSpare(force)
       for (const item of images.filter(({ drops }) => drops && !dryRun)) {
-        // The decision is repeated, because the image may have gained a reference meanwhile.
+        // Whether to delete the image is decided again, because the image may have gained a reference meanwhile.
         const decision = this.#decide(item.id, remote, force, new Map())
         if (decision.drops) yield* waitFor((done) => deleteImage(this.#ports, item.id, done))
         else Object.assign(item, decision)

@@ -139,8 +139,8 @@ export class Publications {
       this.#note(image, `is published on ${address}`)
       return { ...record, address, peers: 0, uploadedBytes: 0 }
     } catch (error) {
-      // Only recorded publications may be served. So this one is withdrawn, and an earlier publication of the same
-      // torrent is resumed.
+      // A torrent may be served only if its publication is recorded on disk. So after a failure the torrent is
+      // withdrawn, and an earlier publication of the same torrent is resumed.
       yield* attempt(waitFor((done) => gateway.unserve(infoHash, done)))
       const earlier = this.#all.get(infoHash)
       if (earlier !== undefined) this.#runner.run(this.#resume(earlier))

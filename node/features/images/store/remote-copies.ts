@@ -83,8 +83,8 @@ export class RemoteCopies {
   /** Tells a peer that wants to delete these images which of them this peer holds, complete and synced to disk. */
   *answer(images: readonly ImageId[]): Routine<{ held: boolean[] }> {
     const { chunks, manifests } = this.#ports
-    // With the hold, chunks that are checked now are not collected, and `sync` fails if one of them turns out to be
-    // lost.
+    // While this hold on the chunk store lasts, the chunks that are checked are safe from garbage collection, and
+    // `sync` fails if one of them turns out to be lost.
     const hold = chunks.hold()
     try {
       const complete: boolean[] = []

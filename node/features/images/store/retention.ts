@@ -219,7 +219,8 @@ export class Retention {
           onCost(cost)
         },
         (outcome) => {
-          // The cached counts are dropped, because an image may have been counted as complete before a pool was lost.
+          // After a failed download the cached chunk counts of its images are dropped, because an image may have been
+          // counted as complete before a pool was lost.
           if (!outcome.ok) for (const { image } of wanted.images) this.held.forget(image)
           done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))
           for (const each of [use, watch]) each.release()

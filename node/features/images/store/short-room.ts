@@ -44,7 +44,7 @@ export class ShortRoom {
     )
   }
 
-  /** Deletes automatic points, and frees garbage without waiting for the next collection in the background. */
+  /** Deletes automatic recovery points, and frees garbage without waiting for the next collection in the background. */
   *makeRoom(): Routine {
     const { facts, garbage, points, tidy } = this.#ports
     tidy()

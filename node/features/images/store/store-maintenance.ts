@@ -209,7 +209,8 @@ export class StoreMaintenance {
         `stays damaged: ${outcome.failure.code}${users.length === 0 ? '' : `; that harms ${shortened(users.join(', '), USERS_LENGTH_MAX)}`}`,
       )
     } else if (bytes === undefined) {
-      // Damaged chunks of the image could not be assigned to it without its manifest, so its chunks are checked next.
+      // Without the manifest it was unknown which damaged chunks belong to the image, so the image's chunks are checked
+      // next.
       this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })
       note(`was fetched again, ${outcome.value.wireBytes} bytes`)
     } else {
@@ -233,8 +234,8 @@ export class StoreMaintenance {
     if (outcome.ok) {
       const { bytes, chunks } = outcome.value
       this.#counts.grow('godwit_store_collected_bytes_total', bytes)
-      // Only the daily collection is recorded, because expiring recovery points would fill the journal with these
-      // notes.
+      // Only the daily garbage collection is recorded as an event, because expiring recovery points would fill the
+      // journal with these notes.
       if (chunks > 0 && isDaily)
         this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
     } else if (outcome.failure.code === 'CANCELLED') {

@@ -37,8 +37,8 @@ const isNeeded = ({ vms }: Known, { id }: PeerView): boolean =>
   vms.some(({ deleting, hostId, wanted }) => hostId === id && (wanted === 'running' || deleting))
 
 /**
- * Describes what happens to the armed VMs of a host that does not answer. `copy.why` is known only to peers of the VMs'
- * site, because only they have its log.
+ * Describes what happens to the VMs with automatic failover on a host that does not answer. `copy.why` is known only to
+ * peers of the VMs' site, because only they have its log.
  */
 const armedText = (vms: readonly VmView[]): string =>
   [...Map.groupBy(vms, ({ copy }) => copy?.why || `${copy?.at} takes it over if its site has a majority`)]

@@ -24,8 +24,8 @@ const stepsAt = ([{ name, steps }, ...others]: Cases<Recommended>, one: string, 
 const recommendedText = ([{ first, held, steps }]: Cases<Recommended>, known: Known): string =>
   `${steps === 1 ? sentence(first, known) : `The first of those that godwit plan shows: ${first}.`}${held && ` It waits because ${held}.`}`
 /**
- * Selects the recommendations of reachable sites, this site's first. `isAsked` chooses between those that need an
- * operator's confirmation and the rest.
+ * Selects the rebalancing recommendations of reachable sites, this site's first. `isAsked` chooses between those that
+ * need an operator's confirmation and the rest.
  */
 const recommended =
   (isAsked: boolean) =>

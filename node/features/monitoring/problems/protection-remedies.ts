@@ -47,7 +47,7 @@ export function forSilentVoter(vm: VmView, known: Known, { host }: Cause): Remed
 export function forFewVoters(vm: VmView, known: Known): Remedy {
   const far = known.peers.filter(({ site }) => site !== vm.site)
   // A site with three peers may need a witness, because one peer may be configured not to vote. A site with two peers
-  // has a witness already.
+  // reports this cause only if it has a witness already.
   const near = known.peers.filter(({ site }) => site === vm.site)
   if (near.length >= 3 && far.some(isUsable)) return addWitness(vm, known)
   return {

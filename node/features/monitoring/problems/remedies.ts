@@ -192,7 +192,7 @@ export function forMissingDisks(vm: VmView, known: Known): Remedy {
       next: vmCommand('failover', [vm], '--force'),
       does: 'run it from its copy, if the disks are lost',
     }
-  // The host is repaired first, because it restores nothing into a disks folder that it does not recognize.
+  // Repairing the host is advised first, because it restores nothing into a disks folder that it does not recognize.
   const ofHost = forHostDisks(vm, known)
   if (ofHost !== undefined) return ofHost
   if (vm.lacksDisks?.hasPoint || vm.safeAt)
@@ -216,7 +216,7 @@ export function forStranded(vm: VmView, known: Known, lifted: Remedy | undefined
   if (replaced !== undefined) return replaced
   if (lifted !== undefined) return lifted
   const refusal = known.refusals?.get(vm.id)
-  // The dry run's answer is checked too, because the log may name a standby whose copy was never made.
+  // The answer of the failover's dry run is checked too, because the log may name a standby whose copy was never made.
   const hasNothing = refusal?.code === 'NO_POINT' && refusal.which === 'yet' && refusal.silent === undefined
   if (!hasNothing && !known.unrecoverable?.has(vm.id))
     return { next: vmCommand('failover', [vm], '--force'), does: 'bring it back on another host' }

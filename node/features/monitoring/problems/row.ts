@@ -36,7 +36,10 @@ export type Known = {
   readonly unledSites?: readonly string[]
   /** The failure of the failover dry run for each VM on a removed host, keyed by VM id. */
   readonly refusals?: ReadonlyMap<string, Failure>
-  /** The result of the `site recover` dry run for each abandoned site, keyed by site name. */
+  /**
+   * The result of the `site recover` dry run for each site whose last host was removed while it had VMs, keyed by site
+   * name.
+   */
   readonly recoveries?: ReadonlyMap<string, Recovery>
   /** The sites whose last host was removed while it had VMs. */
   readonly abandonedSites?: readonly string[]
@@ -95,11 +98,17 @@ export type Cases<C> = readonly [C, ...C[]]
 export type Row<C> = {
   readonly level: Level
   readonly of: (known: Known) => readonly C[]
-  /** Whether each case needs its own command. The first few cases are then shown as separate problems. */
+  /**
+   * Whether each case of this problem, such as each affected VM, needs its own command. The first few cases are then
+   * shown as separate problems.
+   */
   readonly isApart?: boolean
   readonly title: (cases: Cases<C>, known: Known) => string
   readonly text: (cases: Cases<C>, known: Known) => string
-  /** Returns the time in ms at which a case began. `due` returns the time at which a predicted case will happen. */
+  /**
+   * Returns the time in ms at which a case of this problem began. `due` returns the time at which a predicted case will
+   * happen.
+   */
   readonly since?: (one: C, known: Known) => number | undefined
   readonly due?: (one: C) => number | undefined
   /** Returns the host on which to type the command, or `undefined` if any host will do. */
@@ -132,7 +141,10 @@ export const isPausedBy = ({ cause }: Pick<VmView, 'cause'>, by: PauseReason): b
 export const isFenced = (vm: VmView): boolean => vm.state === 'paused' && isPausedBy(vm, 'fenced')
 export const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 export const isLost = ({ hostState }: VmView): boolean => isHostSilent(hostState)
-/** Returns the running twin because of which a start or a failover of the given VM fails with TWIN_RUNS. */
+/**
+ * Returns the running twin (the same machine under another VM id, such as a fork) because of which a start or a
+ * failover of the given VM fails with TWIN_RUNS.
+ */
 export const runningTwinOf = ({ id }: Pick<VmView, 'id'>, vms: readonly VmView[]): VmView | undefined =>
   vms.find((vm) => vm.id !== id && vm.wanted === 'running' && !isLost(vm) && isSameMachine(vm.id, id))
 

@@ -101,8 +101,8 @@ const idleWitnessOf = ({ witness }: Known, members: readonly Member[]): SitePeer
     : [{ peer: witness, kind: 'remote-witness', votes: false, isUp: true }]
 
 /**
- * Returns what happens to the VMs if one peer is lost. An armed guest runs while its standby or a majority answers, and
- * the standby can take it over only with a majority.
+ * Returns what happens to the VMs if one peer is lost. A guest with automatic failover runs while its standby or a
+ * majority answers, and the standby can take it over only with a majority.
  */
 function lossOf({ kind, name, peer }: Member, { holds, needs }: Majority, vms: readonly VmView[]): Loss {
   const keepsMajority = holds && !needs.includes(peer)
@@ -127,7 +127,10 @@ function headline(site: string, { holds, needs }: Majority): string {
   return `Site ${site} ${needs.length === 0 ? 'keeps its majority after any one failure' : 'can lose its majority with one failure'}.`
 }
 
-/** Describes the losses in lines of text. Peers whose loss has the same result share a line. */
+/**
+ * Describes in lines of text what the loss of each peer would do to the site. Peers whose loss has the same result
+ * share a line.
+ */
 function linesOf(losses: readonly Loss[]): string[] {
   const weight = ({ down, keepsMajority, wait }: Loss): number =>
     (keepsMajority ? 0 : 1e6) + down.length + wait.length

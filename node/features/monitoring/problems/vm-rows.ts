@@ -199,7 +199,10 @@ function illnessOf([vm]: Cases<VmView>): string {
   return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
 }
 
-/** Returns the pairs of twins that both run, the older VM first. A VM whose id encodes no machine has no twin. */
+/**
+ * Returns the pairs of twins that both run, the older VM first. Twins are the same machine under different VM ids, such
+ * as a VM and its fork. A VM whose id encodes no machine has no twin.
+ */
 function runningTwins({ vms }: Known): (readonly [VmView, VmView])[] {
   const running = vms.filter((vm) => vm.state === 'running' && vm.hostState === 'alive')
   return [...Map.groupBy(running, ({ id }) => machineOf(id) || id).values()].flatMap((twins) => {

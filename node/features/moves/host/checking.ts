@@ -36,10 +36,13 @@ const RETRY_MS = 60_000
  * progress.
  */
 const LOST_MS = 35 * 60_000
-/** The failures that end the watch: an operator has stopped, moved or deleted the VM, or its host may not run checks. */
+/**
+ * The failures that end the checking of a moved VM: an operator has stopped, moved or deleted the VM, or its host may
+ * not run checks.
+ */
 const ENDS = ['NOT_FOUND', 'ILLEGAL_STATE', 'FORBIDDEN', 'GUESTS_CLOSED', 'UNSUPPORTED']
 
-/** The callback that receives the result of the watch, and the host on which the VM ends up. */
+/** The callback that receives the result of the checks after a move, and the host on which the VM ends up. */
 type End = (failure: Failure | undefined, host: PeerId) => void
 type FailedCheck = { readonly check: string; readonly why: string }
 
@@ -61,14 +64,14 @@ export class Checking {
     deps.runner.run(this.#run(checks))
   }
 
-  /** Cancels the watch, and a move back that is in progress. The VM stays where it is. */
+  /** Cancels the checks of the moved VM, and a move back that is in progress. The VM stays where it is. */
   cancel(): void {
     const what = `the check of ${this.#move.name}, which stays on ${nameOf(this.#deps, this.#host)},`
     this.#isCancelled = true
     if (!this.#isReturning) this.#finish({ code: 'CANCELLED', what })
   }
 
-  /** Ends the watch without a result. The VM stays where it is. */
+  /** Ends the checks of the moved VM without a result. The VM stays where it is. */
   abandon(why: string): void {
     this.#finish({ code: 'CHECK_UNFINISHED', vm: this.#move.name, host: nameOf(this.#deps, this.#host), why })
   }

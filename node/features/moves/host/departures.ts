@@ -24,8 +24,8 @@ import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
 import type { Loop } from '../../../toolkit/loops.ts'
 
 /**
- * The interval at which the new host is asked to confirm. The move itself asks every second during its first minute, so
- * this interval matters only for a host that has long been unreachable.
+ * The interval at which the new host is asked to confirm that it has the moved VM. The move itself asks every second
+ * during its first minute, so this interval matters only for a host that has long been unreachable.
  */
 const ASK_MS = 10_000
 
@@ -37,8 +37,8 @@ type Departure = {
 }
 
 /**
- * The loop that presents to the site the local VMs that no log lists. It is always due, because no notification
- * announces a new grant or promise.
+ * The loop that reports to the site's Raft group the VMs of this host that no log lists. It is always due, because no
+ * notification announces a new grant or promise.
  */
 export const UNKNOWN_VMS: Loop<{ moves: { departures: Departures } }> = {
   name: 'unknown-vms',
@@ -110,7 +110,10 @@ export class Departures {
     return record?.ended?.m === m && record.ended.how === 'taken' && record.move === undefined
   }
 
-  /** Asks for a confirmation by repeating the offer. A host that has already taken the VM answers with `running`. */
+  /**
+   * Asks the move's destination to confirm that it has the VM, by repeating the offer of the VM. A host that has
+   * already taken the VM answers with `running`.
+   */
   #ask({ grant, promise, m, to }: Departure): void {
     const { site, transport, vms } = this.#deps
     const { vm, epoch } = grant
@@ -139,8 +142,8 @@ export class Departures {
   }
 
   /**
-   * Presents to the site one local VM that no log lists. If the VM is promised to a move, it stays off until the logs
-   * have cancelled that move.
+   * Reports to the site's Raft group one VM of this host that no log lists. If the VM is promised to a move, it stays
+   * off until the logs have cancelled that move.
    */
   *presentUnknown(): Routine {
     const { agreement, events, self, vms, whyCatchingUp } = this.#deps

@@ -66,7 +66,7 @@ export class Inbound {
   #pull: { cancel(): void } | undefined
   readonly #preparing: SingleFlight
   readonly #reservations: Pick<Reservations, 'renew'>
-  /** The images of this host's synchronous copy of the VM, as of the newest round. */
+  /** The images of this host's synchronous copy of the VM, as of the move's newest pre-copy round. */
   #copied: readonly ImageId[] = []
   #hasResolved = false
   #scope: Offer['scope']
@@ -250,7 +250,8 @@ export class Inbound {
       case 'drop':
         this.#pull?.cancel()
         drivers.disks.unstage(vm, () => {})
-        // A held guest and the disks stay until the log has the cancel: this peer may have proposed the take before a restart.
+        // A paused guest that has arrived, and its disks, stay until the log has cancelled the move. This peer may have
+        // proposed to take the VM before a restart.
         if (this.destination.holds === undefined) vms.moving.giveUp(vm, () => {})
         return
     }
@@ -274,8 +275,8 @@ export class Inbound {
   }
 
   /**
-   * Stores this host's replica and standby copy of the VM as chunks. Only the first round resolves a replica, because
-   * later replicas have little new data.
+   * Stores this host's replica and standby copy of the VM as chunks. Only the first pre-copy round hashes a replica's
+   * deltas into whole images, because later replicas have little new data.
    */
   *#storeOwnData(): Routine<ImageId[]> {
     const { vm } = this.destination
@@ -349,8 +350,8 @@ export class Inbound {
   }
 
   /**
-   * Writes the downloaded images into disks ahead of the take. The guest still runs at the source, or has written
-   * little since the last round.
+   * Writes the downloaded images into disks before this host takes the VM over. The guest still runs at the source, or
+   * has written little since the last round.
    */
   #stage(images: DiskState, cost: Cost): void {
     const { disks } = this.#deps.drivers
@@ -385,8 +386,8 @@ export class Inbound {
     this.#proposals.run('take', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
-        // The answer is used only to learn that the move has ended. The grant is made from this host's own copy of the
-        // log.
+        // The answer to the proposed `take` entry is used only to learn that the move has ended. The grant to run the
+        // VM is made from this host's own copy of the log.
         if (!outcome.ok && ENDED.has(outcome.failure.code))
           this.feed({ kind: 'outcome', outcome: 'cancelled' })
         this.update()
@@ -412,8 +413,8 @@ export class Inbound {
   }
 
   /**
-   * Runs a preparation, and feeds its result to the state machine. If there is no result, or another preparation of the
-   * VM is running, the next tick retries.
+   * Runs a routine that prepares the VM's disks or machine, and feeds its result to the state machine. If there is no
+   * result, or another preparation of the VM is running, the next tick retries.
    */
   #runPreparation(preparation: Routine<DestinationEvent | undefined>): void {
     this.#preparing.run(this.destination.vm, (done) =>
@@ -531,7 +532,7 @@ export class Inbound {
     const { firmware, tpm } = specOf({ spec })
     if (firmware !== 'uefi' && tpm !== true) return
     const answer = yield* attempt(ask(this.#deps, this.#source, 'vm.variables', { name: vm }))
-    // A source of an older release does not know the request. The guest then gets new variables.
+    // A source of an older release does not know the request. The guest then gets new UEFI variables.
     if (!answer.ok && answer.failure.code === 'UNSUPPORTED') return
     const { variables } = must(answer)
     if (variables !== '') this.#variables = Buffer.from(variables, 'base64')

@@ -97,7 +97,10 @@ export const whyColdAtOlder = (guest: Engine): string | undefined =>
     ? 'the destination does not compare CPUs: upgrade godwit there, which leaves its guests running'
     : undefined
 
-/** Returns the guest's engine in the form that a source can safely send to a destination of any release. */
+/**
+ * Returns the guest's engine (its QEMU version, accelerator and CPU) in the form that a source can safely send to a
+ * destination of any release.
+ */
 export const announced = (guest: Engine | undefined): Engine | undefined =>
   guest !== undefined && needsChecks(guest) ? { ...guest, driver: `${guest.driver}${CHECKED}` } : guest
 
@@ -112,12 +115,14 @@ const dependsOnHost = (accelerator: string, model = BASE_MODEL): boolean =>
   accelerator === 'kvm' || (accelerator === 'tcg' && model !== BASE_MODEL)
 
 /**
- * Updates a move with the guest's current engine. A guest that has restarted may have a different CPU from the one that
- * the destination accepted. The destination's answer is then void until the next round brings a new answer.
+ * Updates a move with the guest's current QEMU version, accelerator and CPU. A guest that has restarted may have a
+ * different CPU from the one that the destination accepted. The destination's answer is then void until the next round
+ * brings a new answer.
  */
 export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
   const before = source.engine?.cpu
-  // The earlier engine is kept while the guest is briefly off, because it usually returns with the same CPU.
+  // The earlier description of the guest's QEMU and CPU is kept while the guest is briefly off, because the guest
+  // usually returns with the same CPU.
   if (now !== undefined && now.cpu === undefined && before !== undefined) return
   source.engine = announced(now)
   if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))

@@ -25,7 +25,7 @@ type Figures = Pick<
 export class MoveFigures {
   /** The cost of the move at the previous event. */
   #cost = NO_COST
-  /** The round of the newest download. The download of the base is round 0. */
+  /** The pre-copy round of the destination's newest download. The download of the disks' base images is round 0. */
   #round: number | undefined
   /** The disk that is being fetched, and the bytes that were fetched before that disk. */
   #disk = { index: 0, fromBytes: 0 }

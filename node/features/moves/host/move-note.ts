@@ -8,8 +8,8 @@ import type { MoveNote } from '../../../../storage/records.ts'
 import type { BridgeMap } from './bridge-map.ts'
 
 /**
- * The interval at which the record notes that the guest still runs. If the guest is paused while the source's peer
- * dies, the downtime is known to this precision.
+ * The interval at which the move's record on disk notes that the guest still runs. If the guest is paused while the
+ * source's peer dies, the downtime is known to this precision.
  */
 const SEEN_MS = 1_000
 

@@ -48,14 +48,14 @@ const UNKNOWNS = {
    * busy CPU changes it noticeably.
    */
   pause: { low: 0.15, likely: 1, high: 3 },
-  /** The share of PAUSE_REST that has to be sent while the guest is paused. */
+  /** The share of the device state and last dirty pages (PAUSE_REST) that has to be sent while the guest is paused. */
   rest: { low: 0, likely: 0, high: 1 },
   /** The factor on the time that the guest takes to shut down, which the host cannot predict. */
   shutdown: { low: 0.15, likely: 1, high: 2.5 },
 } satisfies Record<string, Record<'low' | 'likely' | 'high', number>>
 
 type Unknown = keyof typeof UNKNOWNS
-/** Returns the assumed value of each unknown. */
+/** Returns the assumed value of each factor that a move's forecast cannot measure. */
 type Guess = (unknown: Unknown) => number
 
 /** The bytes per second that hosts of the reference speed (slowness 1) can process, however fast the link is. */
@@ -229,7 +229,8 @@ function moveOf(terms: MoveMeasurements, guess: Guess): Move {
     warm: 2 * startMs + pauseMs,
     live: 2 * startMs + pauseMs,
   }[guest]
-  // The bytes of skipped lookups add no time, because they are sent only while the link has spare capacity.
+  // Memory pages that are sent without asking whether the destination has them add no time, because they are sent only
+  // while the link has spare capacity.
   const skippedBytes = terms.rttMs <= LAN_TRIP_MS ? guess('skipped') * (memory.savedBytes ?? 0) : 0
   return {
     wireBytes: diskBytes + sent(memory) + sent({ wireBytes: skippedBytes }),

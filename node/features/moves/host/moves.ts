@@ -117,8 +117,8 @@ export class Moves {
    * made can be deleted.
    */
   isAbandoned(vm: VmId, m: string): boolean {
-    // Nothing counts as abandoned during a preparation, because a newer move may be making its disks in the same
-    // folder.
+    // No move counts as abandoned while this host prepares disks for the VM, because a newer move may be making its
+    // disks in the same folder.
     if (this.#preparing.isRunning(vm) || this.isAwaited(vm, m)) return false
     return this.outcomeOf(vm, m) === 'cancelled' || this.#forgotten.has(m)
   }
@@ -238,8 +238,8 @@ export class Moves {
       this.#outbound.get(message.m)?.receive(from, message)
       return message.kind === 'running' ? this.update() : undefined
     }
-    // Messages are ignored until this peer has found its guests, because a held guest would be reported as lost. The
-    // source repeats its message.
+    // Messages are ignored until this peer has found its guests, because a guest that is paused for the handover would
+    // be reported as lost. The source repeats its message.
     if (!this.#deps.vms.isStarted) return
     if (!hearsSource(this.#deps, from, message)) return
     const { m, vm } = message
@@ -261,8 +261,8 @@ export class Moves {
     // first.
     if (this.#deps.whyCatchingUp() !== undefined) return
     for (const [m, outbound] of this.#outbound) {
-      // A move whose `take` was lost is dropped here. It is then resumed or withdrawn according to the current log and
-      // the promise.
+      // A move is dropped from memory if a log recovery has lost its `take` entry. It is then resumed or withdrawn
+      // according to the current log and this host's promise not to run the VM.
       if (outbound.isTakeLost) {
         outbound.job.endChecks()
         this.#outbound.delete(m)
@@ -397,8 +397,8 @@ export class Moves {
         ({ destination: { vm, m, phase } }) =>
           phase !== 'taken' && phase !== 'dropped' && !this.#isOpen(vm, m) && !this.outcomeOf(vm, m),
       )
-    // The candidates are fixed before catching up, because a move that begins meanwhile may not be in the local logs
-    // yet.
+    // The moves to check are listed before this peer catches up with the logs, because a move that begins meanwhile may
+    // not be in the local logs yet.
     const asked = new Set(unknown())
     if (asked.size === 0) return
     this.#whenCaughtUp('superseded', () => {

@@ -70,7 +70,10 @@ export class Outbound {
   /** The spec that the site's log had for the VM when the move began. */
   readonly #recordedSpec: string | undefined
   readonly #actions = new SingleFlight()
-  /** The generation in which each log last had this move. */
+  /**
+   * The generation of the mesh's log and of the site's log in which each last had this move. A recovery raises a log's
+   * generation.
+   */
   readonly #seenIn: { mesh?: number; site?: number } = {}
   /** The handle of the transfer that sends the guest's memory. */
   #sending: { cancel(): void } | undefined
@@ -393,8 +396,8 @@ export class Outbound {
     const images = imagesOf(seeds)
     const acknowledged: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
-    // A move with a downtime limit makes no early offer. Only a guest that has not been offered can resume here at once
-    // when its pause exceeds the limit.
+    // A move with a downtime limit does not offer the VM to the destination before the last data is confirmed. Only a
+    // guest that has not been offered can resume here at once when its pause exceeds the limit.
     const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
     const order = {
@@ -519,6 +522,9 @@ const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<MoveOptions> = {}): Paus
   ...(pauseMsMax !== undefined && { pauseMsMax }),
 })
 
-/** Returns the flag by which offers name their generation, if every member of the group supports that. */
+/**
+ * Returns the flag that makes a move's offers name the generation of the deciding log, if every member of the group
+ * supports that.
+ */
 const supportsNamed = ({ level }: { readonly level: number }): { named?: true } =>
   level >= MOVES_ACROSS_RECOVERIES ? { named: true } : {}

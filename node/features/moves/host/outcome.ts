@@ -52,7 +52,7 @@ export type Dependencies = {
     vm: VmId,
     to: { readonly site: string; readonly host: PeerId },
   ) => DiskState | undefined
-  /** Computes the ids of the chunks in this host's newest point of the VM, so that a download finds them here. */
+  /** Computes the ids of the chunks in this host's newest recovery point of the VM, so that a download finds them here. */
   readonly resolveNewestPoint: (vm: VmId) => Routine<unknown>
   /** Returns whether this host's disk has damaged a chunk of the image. */
   readonly isDamaged: (image: ImageId) => boolean
@@ -91,18 +91,18 @@ export function outcomeOf(
   if (record?.ended?.m === m) return record.ended.how
   const promise = vms.promiseOf(vm)
   if (promise?.m === m) {
-    // A newer epoch on another host proves the take: a recovery has lost the `take` entry, and the destination has
-    // presented its grant since.
+    // A newer epoch on another host proves that the destination has taken the VM: a recovery has lost the `take` entry,
+    // and the destination has presented its grant since.
     const isNewer = record !== undefined && compareEpochs(record.epoch, promise.epoch) > 0
     if (isNewer && record.host !== self) return 'taken'
-    // A deletion under a newer epoch proves the take too. Otherwise the VM, which has no record, would look as if it
-    // had never moved.
+    // A deletion under a newer epoch also proves that the destination has taken the VM. Otherwise the VM, which has no
+    // record, would look as if it had never moved.
     const deleted = deletedUnder(agreement.site.state, vm)
     if (deleted !== undefined && compareEpochs(deleted, promise.epoch) > 0) return 'taken'
   }
   const home = homes[vm]
-  // Only the source may infer a take from a newer home. A destination that was cut off may have missed both the cancel
-  // of `m` and a later move.
+  // Only the source may infer from the VM's newer home site that the move has succeeded. A destination that was cut off
+  // may have missed both the cancel of `m` and a later move.
   const isSource = record?.move?.m === m && record.host === self
   return isSource && home !== undefined && compareHomes(home.epoch, record.epoch) > 0 ? 'taken' : undefined
 }

@@ -89,7 +89,7 @@ export class Reservations {
       yield* proposeSite(this.#deps, { ...unreserve, keepsName: true })
       return
     }
-    // The name is released only when it is certain that the mesh's log lacks the move.
+    // The reserved VM name is released only when it is certain that the mesh's log lacks the move.
     yield* catchUp('mesh')
     if (agreement.mesh.state.moves[vm]?.m !== m) yield* proposeSite(this.#deps, unreserve)
   }

@@ -65,7 +65,7 @@ type Memory = {
   dueMs?: number
 }
 
-/** The context of one action on one step. */
+/** The context in which one action, such as starting a job, runs on one step of a plan. */
 type Turn = Scene & Pick<Dependencies, 'newId'> & { readonly at: number; readonly memory: Memory }
 
 /** The change to a step that an action wants committed to the log, if any. */

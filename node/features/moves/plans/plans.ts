@@ -80,8 +80,9 @@ export const openPlans = ({ agreement }: Context): Plan[] =>
   Object.values(agreement.site.state.plans ?? {}).filter(({ endedMs }) => endedMs === undefined)
 
 /**
- * Returns whether a plan must be cancelled. A plan of an earlier generation is obsolete, because a recovered log may
- * have lost which steps are done. A drain is obsolete after `peer drain --undo`, or after the host's sleep is undone.
+ * Returns whether a plan must be cancelled. A plan from before a recovery of the site's log is obsolete, because a
+ * recovered log may have lost which steps are done. A drain is obsolete after `peer drain --undo`, or after the host's
+ * sleep is undone.
  */
 function isObsolete(context: Context, { drains, generation }: Plan): boolean {
   const { mesh, site } = context.agreement

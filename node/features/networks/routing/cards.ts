@@ -70,8 +70,8 @@ const compare = (a: Card, b: Card): number =>
   (a.host < b.host ? 1 : -1)
 
 /**
- * Returns the winning NICs as clients should see them. A VM on an unreachable host counts as unhealthy only if one of
- * its services has a healthy VM elsewhere, because the peer may be down while its guests run.
+ * Returns the NICs that own their addresses, as clients should see them. A VM on an unreachable host counts as
+ * unhealthy only if one of its services has a healthy VM elsewhere, because the peer may be down while its guests run.
  */
 export function presentCards(winners: readonly Card[], silence: Silence): Card[] {
   const cards = winners.filter(({ hasLeft }) => hasLeft !== true)

@@ -28,18 +28,27 @@ import { SingleFlight } from '../../../base/single-flight.ts'
 import { Tasks } from '../../../base/tasks.ts'
 import { checksumsOf, difference, type HeldPage, keyOf, type Pages } from './pages.ts'
 
-/** The timeout of a comparison, which allows for the largest answer at 0.5 Mbit/s. */
+/**
+ * The timeout for comparing the known lists of NICs with another peer, which allows for the largest answer at 0.5
+ * Mbit/s.
+ */
 const ANSWER_MS = 12_000
-/** The delay before a comparison, so that several repairs or new connections in a row cause only one comparison. */
+/**
+ * The delay before the known lists of NICs are compared with other peers, so that several repairs or new connections in
+ * a row cause only one comparison.
+ */
 const SOON_MS = 200
 
 type Ports = { readonly broadcast: Broadcast; readonly clock: Clock; readonly transport: Transport }
 
 type Dependencies = {
-  /** Returns the peers with which this peer compares pages. The neighbours of all peers together connect the whole mesh. */
+  /**
+   * Returns the peers with which this peer compares its pages, the hosts' versioned lists of NICs. The neighbours of
+   * all peers together connect the whole mesh.
+   */
   neighbours(): readonly PeerId[]
   isAdmitted(peer: PeerId): boolean
-  /** Called when a new page has arrived from another peer. */
+  /** Called when a new list of a host's NICs has arrived from another peer. */
   learned(): void
 }
 
@@ -50,7 +59,7 @@ export class Directory {
   readonly #tasks: Tasks
   readonly #pages: Map<string, HeldPage>
   readonly #asking = new SingleFlight()
-  /** The value of `changes` at the last comparison with each connected peer. */
+  /** The value of `changes` at the last comparison of the NIC lists with each connected peer. */
   readonly #compared = new Map<PeerId, number>()
   /** The connected peers whose checksums differed, and from which this peer still has to fetch pages. */
   readonly #owed = new Set<PeerId>()
@@ -101,7 +110,7 @@ export class Directory {
     ).flat()
   }
 
-  /** Publishes the pages of this host whose content differs from their last known version. */
+  /** Publishes those of this host's lists of NICs (pages) whose content differs from their last known version. */
   announce(all: readonly Claim[]): void {
     const { mesh, peer: host, siteName: site } = this.#identity
     const byPage = Map.groupBy(all, ({ vm }) => hashOf(vm) % CARD_PAGES)
@@ -120,8 +129,8 @@ export class Directory {
   }
 
   /**
-   * Drops the pages of removed peers. It also causes a new comparison, which fetches the pages of new peers that were
-   * ignored before their admission.
+   * Drops the NIC lists (pages) of removed peers. It also causes a new comparison, which fetches the pages of new peers
+   * that were ignored before their admission.
    */
   peersChanged(): void {
     for (const [key, { host }] of this.#pages) if (!this.#deps.isAdmitted(host)) this.#pages.delete(key)
@@ -181,8 +190,8 @@ export class Directory {
     if (author !== undefined && page.host !== author) return 'reject'
     const newer = page.version - (this.#pages.get(keyOf(page))?.version ?? -1)
     if (newer < 0 || !this.#deps.isAdmitted(page.host)) return 'ignore'
-    // A comparison has already delivered this version. The message is still accepted, so that gossip forwards it to
-    // other peers.
+    // A direct comparison with another peer has already delivered this version of the NIC list. The message is still
+    // accepted, so that gossip forwards it to other peers.
     if (newer === 0) return 'accept'
     // The frame is copied, because a view would keep the buffer of many messages alive.
     this.#keep({ ...page, frame: new Uint8Array(frame) })

@@ -23,7 +23,7 @@ type Dependencies = {
   readonly tunnels: MoveTunnels
   readonly vms: Vms
   plans(): readonly RouterPlan[]
-  /** Returns the winning NICs of the networks that this host uses. */
+  /** Returns the NIC that owns each address on the networks that this host uses. */
   winners(): Card[]
   askForCards(peer: PeerId): void
   changed(): void
@@ -75,8 +75,8 @@ export class HandOver {
   }
 
   /**
-   * Returns the host to which a VM of this host is moving. The promise is checked first, because it outlasts the move's
-   * record in the site's log.
+   * Returns the host to which a VM of this host is moving. This host's stored promise to give up the VM is checked
+   * first, because it outlasts the move's record in the site's log.
    */
   destinationOf(vm: VmId): PeerId | undefined {
     const { agreement, vms } = this.#deps

@@ -5,9 +5,12 @@
 import { ANSWER_BYTES, BUCKETS_MAX, type Page } from '../../../../protocols/cards/messages.ts'
 import { hashOf, weightOf } from '../../../../protocols/rendezvous.ts'
 
-/** A decoded page with its original bytes. `frame` is forwarded unchanged, so that fields of newer releases survive. */
+/**
+ * A decoded page (a versioned list of one host's NICs) with its original bytes. `frame` is forwarded unchanged, so that
+ * fields of newer releases survive.
+ */
 export type HeldPage = Page & { readonly frame: Uint8Array }
-/** The pages, keyed by `keyOf`. */
+/** The newest lists of NICs (pages) of all hosts, keyed by `keyOf`. */
 export type Pages = ReadonlyMap<string, HeldPage>
 
 /** The average number of pages under one checksum. A single difference costs an answer of about this many pages. */

@@ -54,7 +54,7 @@ export function planOf(known: Known, view: Viewpoint): RouterPlan {
     cards,
     routes,
     names: namesOf(present, site),
-    // The tags also cover a VM that has left, and whose new host has not announced it yet.
+    // The firewall's tags also cover a VM that has left, and whose new host has not announced it yet.
     tags: tagsOf(network, winners),
   }
 }

@@ -70,9 +70,9 @@ export class Routing {
   /** For each VM that has left this host, the time since which all hosts of its networks could have learned of the move. */
   #leftMs = new Map<VmId, number>()
   #cache: { readonly stamp: string; readonly byId: ReadonlyMap<string, Known> } | undefined
-  /** The mesh's peers, as the directory last saw them. */
+  /** The mesh's peers, as they were when the gossiped directory of NICs was last told of a change. */
   #peers: unknown
-  /** A key made of the inputs of the last plans, to skip planning while nothing has changed. */
+  /** A key made of the inputs of the last router plans, to skip planning while nothing has changed. */
   #planned = ''
   #plans: readonly RouterPlan[] | undefined
 
@@ -135,8 +135,8 @@ export class Routing {
   }
 
   /**
-   * Schedules a refresh after a log, a guest or a page has changed. It is also called every few seconds, to notice
-   * hosts that stop answering.
+   * Schedules a refresh after a log, a guest or a host's list of NICs has changed. It is also called every few seconds,
+   * to notice hosts that stop answering.
    */
   update(): void {
     if (this.#plans?.length !== 0 || this.#networks().length > 0)
@@ -209,8 +209,8 @@ export class Routing {
   }
 
   /**
-   * Returns the networks for which this host needs a router. A peer that only forwards pages skips the work of
-   * evaluating them.
+   * Returns the networks for which this host needs a router. A peer that only forwards other hosts' lists of NICs skips
+   * the work of evaluating them.
    */
   #used(): Known[] {
     const { peer: self } = this.#identity
@@ -237,8 +237,8 @@ export class Routing {
   }
 
   /**
-   * Filters the pages so that no packet goes to or comes from a limited site that is not a member of the network. The
-   * VMs of such a site still reach each other.
+   * Filters the hosts' lists of NICs so that no packet goes to or comes from a limited site that is not a member of the
+   * network. The VMs of such a site still reach each other.
    */
   #ofMembers({ id }: MeshNetwork, pages: readonly HeldPage[]): readonly HeldPage[] {
     const { state } = this.#deps.agreement.mesh
@@ -253,7 +253,7 @@ export class Routing {
       .map((page) => ({ ...page, claims: page.claims.filter(({ to }) => to === undefined || counts(to)) }))
   }
 
-  /** Returns a cache key that changes with the pages and with the mesh's log. */
+  /** Returns a cache key that changes with the hosts' lists of NICs and with the mesh's log. */
   #stamp(): string {
     return [this.#directory.changes, this.#deps.removal.isOut(), ...Object.values(this.#position())].join()
   }

@@ -30,7 +30,10 @@ const PAGES = key('cards', 'page/')
 export class StoredCards {
   readonly #store: Store
   readonly #tasks: Tasks
-  /** The last written value for each key except the position. The value is `undefined` if its write has failed. */
+  /**
+   * The last written value for each key of the store, except the key of the mesh log's position. The value is
+   * `undefined` if its write has failed.
+   */
   readonly #written: Map<string, Uint8Array | undefined>
   #atStart: (Position & { readonly networks: MeshNetwork[] }) | undefined
   /**

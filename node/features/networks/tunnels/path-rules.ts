@@ -32,8 +32,8 @@ const ROUND_MS = { first: 1_000, downMax: 8_000, upMax: 300_000 }
 /** The time after a tunnel's last packet during which this host tries to repair the tunnel if it is down. */
 const REPAIR_MS = 30_000
 /**
- * The time for which the relay is kept after the switch to a direct path, because the other host may send through the
- * relay a little longer.
+ * The time for which a tunnel's relay is kept after the switch to a direct path, because the other host may send
+ * through the relay a little longer.
  */
 const RELAY_KEPT_MS = 10_000
 /** The idle time after which a tunnel is closed. Keeping it for this long costs about as many bytes as opening it again. */

@@ -38,7 +38,7 @@ type Round = { isOffered?: boolean; relay?: PeerId }
 export type OpenTunnel = Tunnel & {
   readonly window: PacketWindow
   udpBytes: number
-  /** The round in progress. */
+  /** The tunnel's negotiation round (an offer and its answer) that is in progress. */
   current?: Round | undefined
 }
 
@@ -127,8 +127,9 @@ function* setUp(host: RoundHost, tunnel: OpenTunnel, terms: TunnelParameters): R
 }
 
 /**
- * Returns the path that a round leaves untouched. A local path that is better than the offered path is probed first,
- * because the offer may have been delayed while the link was down, and the local path may work again.
+ * Returns the tunnel's path that a negotiation round leaves untouched. A local path that is better than the offered
+ * path is probed first, because the offer may have been delayed while the link was down, and the local path may work
+ * again.
  */
 function* pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer): Routine<TunnelPath | undefined> {
   if (offered.key !== tunnel.key) return undefined

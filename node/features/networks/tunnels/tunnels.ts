@@ -376,8 +376,8 @@ export class Tunnels {
 
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
-      // After a failed read the plans are applied again, because the devices may still be forwarding in a namespace
-      // that cannot be entered any more.
+      // After a failed read of the byte counters the tunnels are configured again, because the devices may still be
+      // forwarding in a namespace that cannot be entered any more.
       if (!read.ok && !this.#runner.isStopped) this.#apply()
       for (const [peer, { bytes }] of read.ok ? read.value : []) {
         this.#mesh.count(peer, bytes)

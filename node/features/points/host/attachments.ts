@@ -29,7 +29,7 @@ export function* storeBytes(
   const stored = { image: manifest.image, bytes: bytes.length }
   const hold = chunks.hold()
   try {
-    // These files seldom change, so for most points the image is already stored.
+    // UEFI variables and user data seldom change, so for most recovery points the image is already stored.
     const known = yield* attempt(readManifest(manifests, manifest.image))
     const held = known.ok ? yield* attempt(waitFor<boolean[]>((done) => chunks.has(ids, done))) : known
     if (held.ok && held.value.every(Boolean)) return stored

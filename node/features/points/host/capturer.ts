@@ -133,7 +133,7 @@ export class Capturer {
       const { disks, guest } = yield* waitFor<{ disks: CapturedDisk[]; guest: Draft['guest'] }>((done) =>
         vms.capture(vm, done, { ...terms, taken: note }),
       )
-      // The previous point is looked up again, because it may have been resolved meanwhile.
+      // The previous point is looked up again, because its deltas may have been hashed into whole images meanwhile.
       const deltas = after && chainsAndStep(disks, this.#holdings.find(after)?.point ?? after)
       using _deltas = this.#ports.use(...imagesOf(contentOf([], deltas)))
       const captured = { id, vm, name, epoch, atMs, guest, spec, disks, ...deltas }
@@ -200,8 +200,8 @@ export class Capturer {
     const { clock } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
     const { id } = origin
-    // The lineage must not be empty, because an empty lineage would be inherited from the previous epoch, from which
-    // this state does not descend.
+    // The point's lineage (its list of ancestors) must not be empty, because an empty lineage would be inherited from
+    // the previous epoch, from which this state does not descend.
     const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
     const atMs = Math.round(clock.wallMs())
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const

@@ -17,28 +17,28 @@ import type { Holding } from './held-points.ts'
 type Disks = Pick<Point, 'chains' | 'disks'>
 
 /**
- * The number of deltas at which a point is resolved. It is half of the limit, so that later points can extend the
- * chains while the resolving runs.
+ * The number of deltas at which a recovery point is resolved, which hashes its deltas into whole images. It is half of
+ * the limit, so that later points can extend the chains while the resolving runs.
  */
 const DELTAS_SOON = DELTAS_MAX / 2
 /**
- * The amount of unhashed data at which a replica is resolved, because a takeover must wait for that work. Hashing this
- * much takes about a minute on two slow cores.
+ * The amount of unhashed data at which a replica's deltas are hashed into whole images, because a takeover must wait
+ * for that work. Hashing this much takes about a minute on two slow cores.
  */
 const TAKEOVER_BYTES = 4 * 1024 ** 3
 /**
- * The minimum age at which the newest point is resolved because its successor is late. A late successor may mean that
- * the VM's host is lost.
+ * The minimum age at which the newest recovery point has its deltas hashed into whole images because its successor is
+ * late. A late successor may mean that the VM's host is lost.
  */
 const LATE_MS = 60_000
 /**
- * The age of an unresolved point from which the resolving counts as behind. Each VM has a point to resolve every hour,
- * so other VMs may then not get their turn.
+ * The hashing of deltas into whole images (resolving) counts as behind if a recovery point is still due for it at this
+ * age. Each VM has a point to resolve every hour, so other VMs may then not get their turn.
  */
 const BEHIND_MS = 900_000
 /**
- * The time for which a resolved point keeps its step. After that time, most points between two longer-lived points have
- * expired with their steps anyway.
+ * The time for which a recovery point that has whole images also keeps its step, the deltas since the previous point.
+ * After that time, most points between two longer-lived points have expired with their steps anyway.
  */
 const STEP_KEEP_MS = 3_600_000
 
@@ -58,7 +58,7 @@ export function hasRoomForStep(point: Disks): boolean {
 }
 
 /**
- * Returns the chains of the point that a step leads to.
+ * Returns each disk's chain (a base image and its deltas) after the deltas of one more recovery point are appended.
  *
  * @param bases For each slot, an earlier image of the disk at which its chain can begin again.
  */
@@ -75,7 +75,10 @@ export function chainsAfter(
   })
 }
 
-/** Begins the chain at `base`. A chain with fewer than `earlierDeltas` deltas already begins at a newer image, and stays unchanged. */
+/**
+ * Shortens a disk's chain of deltas, so that it begins at the image `base`. A chain with fewer than `earlierDeltas`
+ * deltas already begins at a newer image, and stays unchanged.
+ */
 function shortened(chain: DiskState, base: ChainBase | undefined): DiskState {
   if (base === undefined || base.earlierDeltas >= chain.length) return chain
   return [{ image: base.image, bytes: base.bytes }, ...chain.slice(chain.length - base.earlierDeltas)]
@@ -134,8 +137,8 @@ export function withoutOldStep(point: Point, ageMs: number): Point {
 }
 
 /**
- * Returns the steps that lead from one point to a later point, the oldest first. Returns `undefined` if a step is not
- * held any more, or covers other disks than the last step.
+ * Returns the steps (the deltas between consecutive recovery points) that lead from one point to a later point, the
+ * oldest first. Returns `undefined` if a step is not held any more, or covers other disks than the last step.
  */
 export function stepsBetween(fromId: string, to: Point, held: readonly Holding[]): Step[] | undefined {
   const slotsOf = (step?: Step): string | undefined => step?.deltas.map(({ slot }) => slot).join()
@@ -152,7 +155,7 @@ export function stepsBetween(fromId: string, to: Point, held: readonly Holding[]
 }
 
 /**
- * Returns the points of a VM that should be resolved in the background, the oldest first.
+ * Returns the points of a VM whose deltas should be hashed into whole images in the background, the oldest first.
  *
  * @param holdings The points of one VM, the oldest first.
  */
@@ -162,8 +165,8 @@ export function dueToResolve(holdings: readonly Holding[], uptimeMs: number): Po
     const { keepMs = Infinity, point, role, storedMs } = holding
     if (point.chains === undefined) return false
     const before = scheduled[at - 1]
-    // A point that outlives its predecessor is resolved. Otherwise it would keep the deltas of earlier points for days,
-    // including data that was overwritten since.
+    // A point with a longer lifetime than its predecessor has its deltas hashed into whole images. Otherwise it would
+    // keep the deltas of earlier points for days, including data that was overwritten since.
     if (keepMs > (before?.keepMs ?? Infinity)) return true
     // The next point and a takeover continue from the newest point, so the chains of older points may stay long.
     if (at < scheduled.length - 1) return false

@@ -33,8 +33,8 @@ type Ports = Pick<CapturerPorts, 'use'> & {
 }
 
 /**
- * The interval at which the offer is repeated while the new host is downloading, is unreachable, or runs an older
- * release.
+ * The interval at which a moved VM's snapshots are offered again while its new host is downloading, is unreachable, or
+ * runs an older release.
  */
 const OFFER_MS = 60_000
 

@@ -34,7 +34,7 @@ export const holdingRecord = codec('point', holdingShape)
 export class HeldPoints {
   /** The newest `storedMs` among the records that were loaded from the store. */
   lastStoredMs = 0
-  /** The points of kept copies. */
+  /** The recovery points made of kept copies, the disks that stay on a host after their VM has left. */
   readonly ofCopies = new Set<Holding>()
   readonly snapshots = new Set<Holding>()
   readonly withChains = new Set<Holding>()

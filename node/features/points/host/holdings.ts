@@ -24,7 +24,7 @@ export { type Holding, imagesIn }
 const UPTIME = key('pointTime')
 const uptimeRecord = codec('uptime', record({ ms: milliseconds }))
 
-/** The number and lineage from which a VM's next point continues. */
+/** The sequence number and the ancestors (lineage) from which a VM's next recovery point continues. */
 type Last = Of<typeof pointPlace>
 const lastRecord = codec('last point', pointPlace)
 
@@ -105,7 +105,10 @@ export class Holdings {
     }
   }
 
-  /** Sets the lifetime of an automatic point to 0, because its work has ended (automatic-points.ts). If the write is lost, the point only stays longer. */
+  /**
+   * Sets the lifetime of an automatic point to 0, because the export, backup or copy that it was made for has ended
+   * (automatic-points.ts). If the write is lost, the point only stays longer.
+   */
   spend({ id, vm }: Pick<Point, 'id' | 'vm'>): void {
     const holding = this.find({ id, vm })
     // A point that is being deleted must not be written again.

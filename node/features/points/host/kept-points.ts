@@ -117,7 +117,8 @@ export class KeptPoints {
 
   #isDue(copy: KeptCopy): boolean {
     const nowMs = this.#ports.clock.nowMs()
-    // Only disks left by a move can wait. Any others may have the newest writes, which a failover cannot use until they are a point.
+    // Only disks left by a move may wait before they become a recovery point. Any other kept disks may have the newest
+    // writes, which a failover cannot use until they are a point.
     const isOfMove = !isReplaced(copy) && copy.content.length > 0
     const wait = this.#waits.get(copy.name) ?? { untilMs: nowMs + (isOfMove ? SETTLE_MS : 0) }
     this.#waits.set(copy.name, wait)

@@ -22,8 +22,8 @@ type Sources = Pick<CapturerPorts, 'discard' | 'drivers' | 'use'> & {
 }
 
 /**
- * Returns a point in the form of a step. Its disks name the step's deltas, even if this host has already resolved the
- * point.
+ * Returns a recovery point as a step, which is the deltas since the previous point. Its disks name those deltas, even
+ * if this host has already hashed them into whole images.
  */
 export function asStep(point: Point, step: Step | undefined): Form {
   assert(step !== undefined || point.chains === undefined, 'a point with chains has a step')

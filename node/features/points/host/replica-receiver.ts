@@ -172,7 +172,10 @@ export class ReplicaReceiver {
     return arrival
   }
 
-  /** @returns False if the offer has a step, and the replica before it has turned out to be incomplete. */
+  /**
+   * @returns False if the offered point consists of deltas, and the replica that they build on has turned out to be
+   * incomplete.
+   */
   *#receive(offer: Offer, check: Check, { signal }: AbortController): Routine<boolean> {
     const { host, point, step, vm } = offer
     const { discard, pull, use } = this.#ports
@@ -208,8 +211,8 @@ export class ReplicaReceiver {
   }
 
   /**
-   * Returns the VM's newest point on this peer. That point is resolved first if it has deltas for a disk that is
-   * offered as an image, so that only the differences are downloaded.
+   * Returns the VM's newest point on this peer. That point is first hashed into whole images if it has deltas for a
+   * disk that is offered as an image, so that only the differences are downloaded.
    */
   *#earlierPoint({ step, vm }: Offer): Routine<Point | undefined> {
     const newest = this.#holdings.of(vm).at(-1)?.point
@@ -223,7 +226,7 @@ export class ReplicaReceiver {
     const deltas = deltasOf(this.#ports.drivers.disks)
     for (const delta of step.deltas)
       yield* waitFor((done) => deltas.accept(delta, point.disks[delta.slot]?.bytes ?? 0, done))
-    // The previous replica is looked up again, because it may have been resolved meanwhile.
+    // The previous replica is looked up again, because its deltas may have been hashed into whole images meanwhile.
     const chains = chainsAfter(this.#holdings.find(before)?.point ?? before, point.disks, step)
     using _use = this.#ports.use(...imagesOf(chains.flat()))
     yield* this.#store({ ...offer, point: { ...point, chains } })

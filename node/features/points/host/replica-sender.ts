@@ -82,7 +82,7 @@ type Stream = {
   /** The point that was resolved into images for the holder. The field is cleared once the holder has stored any point. */
   resolved?: { readonly id: string; readonly atMs: number } | undefined
   notBeforeMs: number
-  /** The time at which the holder last confirmed that it has the point of the receipt. */
+  /** The time at which the holder last confirmed that it still has the recovery point that it last stored. */
   confirmedMs: number
   /** The last time at which the holder had all data of the VM, or else the time at which replication began. */
   completeMs: number | undefined
@@ -112,8 +112,8 @@ const CONFIRM_MS = 60_000
  */
 const CHANGE_HOLDER_MS = 10 * 60_000
 /**
- * The time for which a resolved point is offered again. After a longer interruption, it is worth resolving the newest
- * point instead.
+ * The time for which a recovery point that was hashed into whole images for a holder is offered again. After a longer
+ * interruption, it is worth hashing the newest point instead.
  */
 const UNFINISHED_MS = 5 * 60_000
 /** The timeout of an offer. The offer and its answer may queue behind bulk data on a slow link. */
@@ -126,7 +126,7 @@ export class ReplicaSender {
   readonly #resolver: Resolver
   readonly #runner: Runner
   readonly #streams = new Map<VmId, Stream[]>()
-  /** The receipts that were loaded at startup and have no `Stream` yet. */
+  /** The records of which holder has which replica (receipts) that were loaded at startup and have no `Stream` yet. */
   #recovered: Receipt[]
 
   constructor(
@@ -152,8 +152,8 @@ export class ReplicaSender {
     const grants = this.#ports.vms.grants().filter(({ deleting }) => !deleting)
     const here = new Set(grants.map(({ vm }) => vm))
     for (const vm of this.#streams.keys()) if (!here.has(vm)) this.#follow(vm, [])
-    // The receipts of this host's VMs are kept. They may belong to the site's rule, which is unknown until the site's
-    // log is applied.
+    // The records of stored replicas are kept for this host's VMs. They may belong to the site's protection rule, which
+    // is unknown until the site's log is applied.
     for (const { target, vm } of this.#recovered) if (!here.has(vm)) this.#forget(vm, target)
     this.#recovered = this.#recovered.filter(({ vm }) => here.has(vm))
     for (const grant of grants) {
@@ -187,11 +187,12 @@ export class ReplicaSender {
       receipt && isThere(receipt.holder) ? [receipt.point] : [],
     )
     const point = this.#holdings.of(vm).findLast((each) => ids.includes(each.point.id))?.point
-    // The images of a point with chains are not known yet. The move begins with a capture, whose chunks the holder finds once it has resolved the point.
+    // The images of a point that is stored as deltas are not known yet. The move begins with a capture, whose chunks
+    // the holder finds once it has hashed those deltas into whole images.
     return point?.chains === undefined ? point?.disks : []
   }
 
-  /** Gives the VM one stream for each target. */
+  /** Keeps one replication state (`Stream`) for each replica target of the VM. */
   #follow(vm: VmId, targets: readonly string[]): Stream[] {
     const known = this.#streams.get(vm) ?? []
     for (const { target } of known) if (!targets.includes(target)) this.#forget(vm, target)
@@ -316,12 +317,13 @@ export class ReplicaSender {
       const isOfEarlierVersion = !answer.ok && answer.failure.code === 'UNSUPPORTED'
       const refusal = answer.ok ? answer.value.refusesStep : undefined
       if (form.step !== undefined && (isOfEarlierVersion || refusal !== undefined)) {
-        // A holder that also refuses the joined step gets the images.
+        // A holder that also refuses the joined deltas of the points that it has missed gets whole images.
         const from = form.step.after === point.step?.after ? refusal?.from : undefined
         const next = yield* attempt(formFrom(sources, point, from, joined))
         if (!next.ok) return this.#fail(stream, next.failure, this.#ports.self)
         form = next.value
-        // The time counts from the first offer, so that a point that cannot be delivered gives way to newer points.
+        // The time for which a point with whole images is offered again counts from its first offer, so that a point
+        // that cannot be delivered gives way to newer points.
         if (form.step === undefined && stream.resolved?.id !== point.id)
           stream.resolved = { id: point.id, atMs: this.#holdings.uptimeMs() }
         continue
@@ -345,7 +347,8 @@ export class ReplicaSender {
     const made = { point: point.id, atMs: point.atMs, madeMs: storedMs, wasOff: point.guest === 'off' }
     if (stream.receipt === undefined) stream.completeMs = undefined
     stream.receipt = { vm, target, holder, ...made, images: contentName(point) }
-    // The receipt is not synced. If it is lost, the replica only seems older than it is.
+    // The record that the holder has stored the point is not synced. If it is lost, the replica only seems older than
+    // it is.
     const value = receiptRecord.encode(stream.receipt)
     this.#ports.store.write([{ kind: 'put', key: key('receipt', vm, target), value }], false, () => {})
   }

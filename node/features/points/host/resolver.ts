@@ -48,13 +48,13 @@ export const POINT_RESOLVING: Loop<{ points: { holdings: Holdings; resolver: Res
 export class Resolver {
   readonly #ports: Ports
   readonly #holdings: Holdings
-  /** The work in progress, keyed by the id of its point. */
+  /** The running computations of whole images from deltas, keyed by the id of their recovery point. */
   readonly #running = new Map<string, Branch<ResolvedPoint>>()
-  /** The ids of the points that have failed within RETRY_MS. */
+  /** The ids of the recovery points whose deltas could not be hashed into intact images within the last RETRY_MS. */
   readonly #failed = new Set<string>()
   /**
-   * Whether the work in progress may yield to guests, because no caller has asked for a point since `resolveDue`
-   * started it.
+   * Whether the running hashing of deltas may yield to guests, because no caller has asked for a point since
+   * `resolveDue` started it.
    */
   #isUnasked = false
 
@@ -72,8 +72,8 @@ export class Resolver {
   }
 
   /**
-   * Resolves a point, or returns `undefined` if that takes longer than `limitMs`. The work continues, and a further
-   * call waits for it.
+   * Hashes a recovery point's deltas into whole images, or returns `undefined` if that takes longer than `limitMs`. The
+   * work continues, and a further call waits for it.
    */
   *resolveWithin(
     asked: Point,

@@ -43,7 +43,7 @@ export type Sight = {
 export type Kept = {
   guest: number
   restarts: number
-  /** The phase of the watch. `ending` means that the guest is being stopped for a restart. */
+  /** The phase of a guest's health monitoring. `ending` means that the guest is being stopped for a restart. */
   phase: 'watching' | 'ending' | 'given-up'
 }
 
@@ -54,7 +54,7 @@ export type Watch = Kept & {
   failures: number
   why: string
   hasSucceeded: boolean
-  /** The time since which no check has failed. */
+  /** The time since which no health check has failed. */
   wellMs: number | undefined
   /** The time since which the guest is unhealthy. */
   illMs: number | undefined

@@ -39,10 +39,13 @@ type Ports = {
   changed(): void
 }
 
-/** The watch of one guest. `text` is its health rule as JSON, by which a change of the rule is detected. */
+/**
+ * The state of one guest's health monitoring. `text` is its health rule as JSON, by which a change of the rule is
+ * detected.
+ */
 type Watched = { readonly watch: Watch; readonly text: string }
 
-/** The interval of the timer, which is also the shortest possible interval of checks. */
+/** The interval of the health monitor's timer, which is also the shortest possible interval of health checks. */
 const TICK_MS = 1_000
 
 export class HealthWatcher {

@@ -24,8 +24,8 @@ const WHAT = { vms: 'disk', kept: 'kept copy', copies: 'synchronous copy' } as c
 const LEAVING_BYTES = 2 * 1024 ** 2
 
 /**
- * A recovery point computes the chunk ids at once if that hashes no more than this share of `store.mergeAfter`. That is
- * 16 MiB by default.
+ * A recovery point computes the chunk ids of a whole image, instead of storing a delta, if that hashes no more than
+ * this share of `store.mergeAfter`. That is 16 MiB by default.
  */
 const CHEAP_SHARE = 0.5
 
@@ -81,7 +81,8 @@ export async function capture(here: Inventory, kind: Kind, vm: string, turn?: Tu
 
 export function deltasIn(stores: DeltaStores & Inventory['stores']): Deltas {
   const { home } = stores.chunks.segmentFiles
-  // A VM may have to start from a point on a disk that is nearly full, so resolving may use half of the reserve.
+  // A VM may have to start from a recovery point on a disk that is nearly full, so computing the point's images from
+  // its deltas may use half of the reserved space.
   const resolving = { checkRoom: () => keepReserve(home, DISK_RESERVE_SHARE / 2) }
   const joining = { checkRoom: () => keepReserve(home) }
   return {

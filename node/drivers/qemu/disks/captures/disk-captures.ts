@@ -268,7 +268,8 @@ async function storeAsDelta(
     if (!hasBadSector) throw error
   })
   if (delta === undefined) return undefined
-  // While the frozen overlay is not hashed, `image` is still the result of the previous merge.
+  // While an overlay that was frozen for a merge into the base is not yet hashed into an image, `image` is still the
+  // result of the previous merge.
   const earlierDeltas = overlays === 1 ? sincePoint.pointsSinceFreeze : undefined
   const merged = earlierDeltas === undefined ? undefined : { image, bytes, earlierDeltas }
   return { image: delta.image, bytes, newBytes: delta.bytes, delta: { bytes: delta.bytes, base: merged } }
@@ -288,7 +289,7 @@ async function storeAsImage(
     return readByBlocks((from, part) => content.read(from, part, true), at, into, isReadError)
   }
   const disk = { bytes, ...changes }
-  // The image of a recovery point gets no block list.
+  // The image of a recovery point gets no list of block fingerprints for deduplication.
   const ingested =
     turn === undefined && reserve !== undefined
       ? await ingestListedRanges(disk, read, stores, {

@@ -108,7 +108,7 @@ type Disk = {
   readonly node: string
   readonly bytes: number
   readonly since: ImageId | undefined
-  /** The names of the disk's bitmaps that begin with SENT. */
+  /** The names of the disk's dirty bitmaps that track the writes since an image that a move has sent. */
   readonly sent: readonly string[]
   readonly top: DiskNode
 }
@@ -120,7 +120,10 @@ type FreezeOptions = {
   /** Whether the VM is also being moved. If so, `keep` preserves the changes since the image that the move has sent. */
   readonly isBesideMove?: boolean
   readonly series?: Series | undefined
-  /** Tells for each disk whether it has a frozen overlay whose image is not made yet. */
+  /**
+   * Tells for each disk whether it has an overlay that was frozen for a merge into its base, and is not yet stored as
+   * an image.
+   */
   readonly areSealing?: readonly boolean[]
   /** Wraps `fix`, the step that fixes the point in time. It is called once everything else is prepared. */
   readonly around?: (fix: () => Promise<void>) => Promise<void>

@@ -19,7 +19,7 @@ const MERGED = '-merged'
 export const DELTA = 'godwit-delta'
 export const FINE = { granularity: BLOCK_BYTES }
 
-/** The bitmap with the changes of a disk since the previous point. */
+/** The dirty bitmap with the changes of a disk since the previous recovery point. */
 export type PointBitmap = {
   readonly name: string
   /**

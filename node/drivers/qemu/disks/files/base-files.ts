@@ -121,7 +121,8 @@ export class BaseFiles {
       const bytes = dataBytesOf(manifest)
       const isBegun = (await this.#partials(image)).length > 0 || (await exists(this.path(image)))
       if (isBegun || bytes <= this.#held.sizes.smallBaseBytes) return undefined
-      // The chunks that are still to come may need as much room as the file.
+      // The base file needs twice its size in spare space, because the image's chunks that are still being fetched may
+      // take as much as the file.
       if ((await spareBytes(this.#folder)) < (2 + BESIDE_SHARE) * bytes) return undefined
       const writer = await this.#launch(manifest, true)
       await writer.started()
@@ -141,7 +142,8 @@ export class BaseFiles {
 
   async #open(image: ImageId, needsRoom: boolean, onProgress: OnProgress): Promise<string | undefined> {
     const ahead = await this.#takeAhead(image)
-    // An early process that fails is ended. Its replacement, started below, finds out whether the image is at fault.
+    // A writer process that was started before its image was complete is ended if it fails. Its replacement, started
+    // below, finds out whether the image is at fault.
     await ahead?.serve().catch(() => this.#deletePartials(image))
     if (await exists(this.path(image))) return undefined
     if (!(await this.#isServed(image))) {

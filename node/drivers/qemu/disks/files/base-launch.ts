@@ -28,18 +28,19 @@ const PROGRAM = join(
 )
 
 type Launch = Pick<Order, 'partial' | 'path' | 'socket' | 'isAhead'> & {
-  /** Whether the process answers at its socket. */
+  /** Returns whether the process that writes the base file answers at its NBD socket. */
   readonly isServed: () => Promise<boolean>
 }
 
 export type BaseProcess = {
   /**
-   * Resolves when the process answers at its socket. A failure kills the process.
+   * Resolves when the process that writes the base file answers at its socket. A failure kills the process.
    * @throws GodwitError
    */
   started(): Promise<void>
   /**
-   * Sends the process the locations of all chunks, and resolves when a guest can read. A failure kills the process.
+   * Sends the process that writes the base file the locations of all chunks, and resolves when a guest can read. A
+   * failure kills the process.
    * @throws GodwitError
    */
   serve(): Promise<void>

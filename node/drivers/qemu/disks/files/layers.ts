@@ -74,8 +74,8 @@ export const baseName = (slot: number, disk: Layered): string =>
   disk.layers?.own === undefined ? backingName(baseOf(disk) ?? disk.image) : ownName(slot, disk.layers.own)
 
 /**
- * Prepares a freeze before it is recorded: links the top overlay under its frozen name, and creates the next top
- * overlay. Fails on a file system without hard links.
+ * Prepares a freeze, which turns the top overlay into a read-only layer, before disks.json records it. Links the top
+ * overlay under its frozen name, and creates the next top overlay. Fails on a file system without hard links.
  */
 export async function addTop(folder: string, slot: number, number: number, base: Manifest): Promise<void> {
   const top = diskPath(folder, slot)
@@ -87,7 +87,10 @@ export async function addTop(folder: string, slot: number, number: number, base:
   await syncFolder(folder)
 }
 
-/** Returns whether a freeze is recorded but unfinished, so that `disk0.qcow2` is still the frozen overlay. */
+/**
+ * Returns whether the switch to a new top overlay is recorded in disks.json but unfinished, so that `disk0.qcow2` is
+ * still the frozen overlay.
+ */
 export const isHalfFrozen = async (
   folder: string,
   slot: number,

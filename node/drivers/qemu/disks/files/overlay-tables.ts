@@ -25,18 +25,24 @@ const TABLE_ENTRIES = CLUSTER_BYTES / ENTRY_BYTES
 const TABLE_SPAN_BYTES = TABLE_ENTRIES * CLUSTER_BYTES
 const COUNT_OF_ONE = Buffer.of(0, 1)
 const COUNTS_PER_BLOCK = CLUSTER_BYTES / COUNT_OF_ONE.length
-/** The highest bit of an entry says that no snapshot shares its cluster. It is given as a part of the upper 32 bits. */
+/**
+ * The highest bit of a qcow2 table entry says that no snapshot shares its cluster. It is given as a part of the upper
+ * 32 bits.
+ */
 const COPIED = 0x8000_0000
 const AT = { l1: 40, countTable: 48 }
 /** The number of leading L2 tables that even a blank disk gets, because a guest fills a disk from its start. */
 const FIRST_TABLES = 4
-/** The tables only save writes, so they are left out if they would take more than this share of the spare disk space. */
+/**
+ * Preallocated qcow2 tables only save writes, so they are left out if they would take more than this share of the spare
+ * disk space.
+ */
 const SPARE_SHARE = 1 / 16
 /** The amount by which a file is extended to test whether its file system supports sparse files. */
 const TRIAL_BYTES = 4 * 1024 ** 2
 
 /**
- * Adds the tables for those parts of the disk in which `content` has data. The file is not synced.
+ * Preallocates the qcow2 L2 tables for those parts of the disk in which `content` has data. The file is not synced.
  *
  * @param path An overlay that qemu-img has just made, and that no record names yet.
  * @param bytes The size of the disk.
@@ -51,7 +57,7 @@ export async function addTables(path: string, bytes: number, content: Manifest):
   const entriesOf = (table: number): number =>
     Math.min(TABLE_ENTRIES, Math.ceil(bytes / CLUSTER_BYTES) - table * TABLE_ENTRIES)
   const counted = tables.reduce((sum, table) => sum + 1 + entriesOf(table), used)
-  // The file has one block of counts already, and each further block needs a count itself.
+  // The qcow2 file has one block of reference counts already, and each further block needs a reference count itself.
   const addedBlocks = Math.ceil((counted - 1) / (COUNTS_PER_BLOCK - 1)) - 1
   const clusters = counted + addedBlocks
   await file.truncate(clusters * CLUSTER_BYTES)

@@ -22,7 +22,7 @@ export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
 
 export class ServedDisks {
   readonly #confinement: MachineRecord['confinement']
-  /** The disks that are not yet known to have switched to their base file. */
+  /** The disks that are not yet known to have switched from an NBD socket to their finished base file. */
   readonly #disks: Set<ServedDisk>
   /** The functions that close the NBD servers in this process, by socket path. */
   readonly #servers = new Map<string, () => void>()
@@ -39,7 +39,10 @@ export class ServedDisks {
     return this.#disks.size === 0
   }
 
-  /** Serves each complete base whose server has ended. It does not use QMP, because QEMU may be blocked on a read. */
+  /**
+   * Starts an NBD server for each complete base file that the guest still reads through a socket, if its server has
+   * ended. It does not use QMP, because QEMU may be blocked on a read.
+   */
   async serve(): Promise<void> {
     for (const disk of this.#disks) {
       const { base, socket } = disk
@@ -77,7 +80,8 @@ async function switchToFile(qmp: Qmp, { index, base }: ServedDisk): Promise<void
   const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)
   const served = `disk${index}-served`
   const written = `disk${index}-base`
-  // Each step is checked first, because the peer may have done part of the switch before a restart.
+  // Each step of the switch from the NBD socket to the base file is checked first, because the peer may have done it
+  // before a restart.
   if (!has(served)) return
   if (!has(written))
     await tryingRing(async (hasRing) => {

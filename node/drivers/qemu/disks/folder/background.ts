@@ -35,8 +35,8 @@ export class Background {
   }
 
   async mergeNext(vms: readonly VmId[], leaving: readonly VmId[]): Promise<boolean> {
-    // VMs that wait for a change of pool are merged only if space is short, because a merge outdates the base that is
-    // ready in the destination pool.
+    // The overlays of VMs that wait for a change of pool are merged only if space is short, because a merge outdates
+    // the base that is ready in the destination pool.
     const waiting = new Set([...leaving, ...this.#ready.keys()])
     const merged = await this.#inEach((here) => {
       const own = vms.filter((vm) => here.vms.has(vm)).map((vm) => here.setOf('vms', vm))

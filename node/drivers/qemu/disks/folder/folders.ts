@@ -126,8 +126,8 @@ export class DiskFolders {
       try {
         return await work(here)
       } finally {
-        // A failed update is ignored. A record that names too many disks only keeps a VM from starting while the pool
-        // is unavailable.
+        // A failure to update the record of the pool's disks is ignored. A record that names too many disks only keeps
+        // a VM from starting while the pool is unavailable.
         await this.#record(here).catch(() => {})
       }
     })

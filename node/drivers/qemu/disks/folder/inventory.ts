@@ -253,7 +253,8 @@ export class Inventory {
 
   /** Keeps these bases until the result is disposed of. */
   async expect(images: readonly ImageId[]): Promise<AsyncDisposable> {
-    // The bases are registered in the folder's queue, because a merge may be taking over one of them.
+    // The expected base files are registered while no other change of the disk folder runs, because a merge may be
+    // taking over one of them.
     await this.inTurn(async () => this.#expected.add(images))
     return {
       [Symbol.asyncDispose]: async () => {

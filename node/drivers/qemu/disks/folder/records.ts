@@ -111,8 +111,8 @@ export async function readyToOpen(name: string, folder: string, disks: readonly 
 }
 
 /**
- * Completes the freezes that a crash has interrupted. The guest's last writes may be in an overlay that does not have
- * its final name yet (../files/layers.ts).
+ * Completes each switch to a new top overlay (a freeze) that a crash has interrupted. The guest's last writes may be in
+ * an overlay that does not have its final name yet (../files/layers.ts).
  */
 export async function finishFreezes(name: string, folder: string, disks: readonly Disk[]): Promise<void> {
   for (const [slot, { layers }] of disks.entries()) {
@@ -130,7 +130,8 @@ export async function finishFreezes(name: string, folder: string, disks: readonl
  */
 export async function checkRecord(folder: string, disks: readonly Disk[]): Promise<void> {
   const stored = (await readRecord(folder))?.disks ?? []
-  // A record that is ahead on disk is accepted. Its merge failed while saving the record, and will repeat that step.
+  // A disks.json that is ahead of the merge state in memory is accepted. Its merge failed while saving the record, and
+  // will repeat that step.
   const isBehind = disks.some(({ layers }, slot) => progressOf(stored[slot]?.layers) < progressOf(layers))
   if (isBehind)
     throw new GodwitError({

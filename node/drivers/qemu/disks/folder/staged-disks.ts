@@ -31,9 +31,9 @@ import { turns } from '../../../common/waits.ts'
 import type { OnProgress, WorkInProgress } from '../../../common/work.ts'
 
 /**
- * The most data that is written into a staged overlay before the destination reports a round. That takes minutes on a
- * slow disk, and a source of an older release withdraws a move after half an hour without progress. A disk that differs
- * more gets a base of its own, which is written while the guest runs on it.
+ * The most data that is written into a staged overlay before the destination of a move reports a round of copying as
+ * done. That takes minutes on a slow disk, and a source of an older release withdraws a move after half an hour without
+ * progress. A disk that differs more gets a base of its own, which is written while the guest runs on it.
  */
 const DIFFERENCE_BYTES_MAX = 16 * 1024 ** 3
 /** The largest share of an image that may differ from a reused base. An image that differs more gets its own base. */
@@ -79,7 +79,10 @@ type Difference = { readonly base: ImageId; readonly changed: readonly number[] 
 
 type Staged = {
   readonly disks: StagedDisk[]
-  /** Images whose bases are written ahead. They are incomplete, so they do not count as bases in use. */
+  /**
+   * The images whose base files are already being written while their chunks are fetched. They are incomplete, so they
+   * do not count as bases in use.
+   */
   readonly foreseen: Set<ImageId>
   readonly ended: AbortController
   /** Serialises the calls that work on this VM's staged disks. */
@@ -184,7 +187,10 @@ export class StagedDisks {
     return staged
   }
 
-  /** Deletes the bases that were written ahead, unless a disk uses them. Call it within the folder's `inTurn`. */
+  /**
+   * Deletes the base files that were begun while their images were fetched, unless a disk uses them. Call it within the
+   * folder's `inTurn`.
+   */
   async #forgetForeseen({ foreseen }: Staged): Promise<void> {
     for (const image of foreseen) await this.#ports.deleteUnusedBase(image)
     foreseen.clear()

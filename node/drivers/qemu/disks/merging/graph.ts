@@ -42,14 +42,15 @@ export async function freeze(
   }
   const snapshot = { type: 'blockdev-snapshot', data: { node: old['node-name'], overlay: name } }
   const { added, merged } = carrying(old, name)
-  // The bitmaps are filled after the switch, because an I/O thread may complete a write to the old top between two actions.
+  // The dirty bitmaps are filled after the switch to the new overlay, because an I/O thread may complete a write to the
+  // old overlay between two actions.
   await qmp.execute('transaction', { actions: [...added, snapshot, ...merged] })
 }
 
 /**
  * Returns the actions that carry dirty bitmaps over to the new top node. A standby needs its bitmaps, a move needs the
- * changes since the image that it has sent, and a delta needs the changes since the previous point. The next image
- * needs no bitmap, because the new overlay has only the writes since the freeze.
+ * changes since the image that it has sent, and a delta needs the changes since the previous recovery point. The next
+ * image needs no bitmap, because the new overlay has only the writes since the freeze.
  */
 function carrying(
   { 'node-name': node, 'dirty-bitmaps': all }: DiskNode,

@@ -41,7 +41,10 @@ const GROUP_CHUNKS = 64
  * fetched the chunk meanwhile.
  */
 const DAMAGED_MS = 60_000
-/** Every base is checked again after this time, because a merge of another disk may have turned chunks that both had into frames. */
+/**
+ * Every base is checked again after this time, because a merge of another disk may have copied chunks that both disks
+ * had back into the chunk store.
+ */
 const SOUND_MS = 24 * 3_600_000
 /** The retry interval for an orphaned overlay that a garbage collection could not empty. */
 const ORPHANS_MS = 60_000
@@ -84,7 +87,10 @@ export class HeldBases {
     return this.#access !== undefined && this.stores.chunks.mayLink()
   }
 
-  /** Whether the store may read chunks in place from bases. An encrypted store does not, and keeps its frames. */
+  /**
+   * Whether the store may read chunks in place from bases. An encrypted store does not, and keeps its own copies of the
+   * chunks.
+   */
   get isInPlace(): boolean {
     return this.isOn && this.stores.chunks.segmentFiles.keys.writing === undefined
   }
@@ -95,7 +101,10 @@ export class HeldBases {
 
   readonly mark = (): Promise<ChunkNames> => toPromise((done) => this.#access?.mark(done))
 
-  /** Tells which chunks may be held in this folder, or returns undefined if any chunk may. It reads the manifests of all images that are in use. */
+  /**
+   * Tells which chunks the store may read in place from this folder's files, or returns undefined if any chunk may. It
+   * reads the manifests of all images that are in use.
+   */
   async claims(): Promise<Claims | undefined> {
     const images = this.#access && this.imagesByOwner?.(this.#access)
     if (images === undefined) return undefined
@@ -113,8 +122,8 @@ export class HeldBases {
   async freeOrphans(ofAllFolders: readonly Orphan[]): Promise<void> {
     const orphans = ofAllFolders.filter(({ folder }) => folder === this.folder)
     const isDue = performance.now() >= this.#orphans.dueMs
-    // Only overlays are retried, because they can always be emptied. A base stays an orphan for as long as recovery
-    // points need it.
+    // Of the files that only the chunk store still uses, only overlays are collected again, because they can always be
+    // emptied. A base stays for as long as recovery points need it.
     const isOpen = ({ number, under }: Orphan): boolean =>
       !this.#orphans.numbers.has(number) || (isDue && under !== undefined)
     if (!orphans.some(isOpen)) return
@@ -163,7 +172,8 @@ export class HeldBases {
       // A base without a manifest is skipped. An earlier release may have deleted the manifest.
       if (!isBase() || !this.stores.manifests.has(image)) return
       const manifest = await manifestOf(image, this.stores)
-      // A small base keeps its frames. They take little space, and can be served without being compressed again.
+      // The store keeps its own compressed copies of a small base's chunks. They take little space, and can be served
+      // without being compressed again.
       const isLarge = dataBytesOf(manifest) >= this.sizes.smallBaseBytes
       const { damaged, held } = isLarge
         ? await this.#holdAll(manifest, path, isBase)

@@ -98,7 +98,7 @@ export type MergePorts = {
   readonly withdraw: (image: ImageId, disk: Disk) => Promise<void>
   /** Returns whether a new base is being written. Its writer may be reading chunks from this disk's base. */
   readonly isRead: () => boolean
-  /** Gives the space that a step has freed back to the reserve for merges (reserve.ts). */
+  /** Gives the space that a merge step has freed back to the reserve for merges (reserve.ts). */
   readonly refillReserves: () => Promise<void>
 }
 
@@ -181,8 +181,8 @@ export class Merge {
     // copy that is catching up.
     if (await hasSnapshots(diskPath(folder, slot)))
       throw new GodwitError({ code: 'BUSY', vm: name, by: 'a catch-up' })
-    // The base file must be complete. A served base is attached directly under the top overlay, and would hide a frozen
-    // overlay.
+    // The base file must be complete. An incomplete base is read from an NBD socket, which is attached directly under
+    // the top overlay, and would hide a frozen overlay.
     if (!(await exists(join(folder, baseName(slot, disk)))))
       throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
     await this.#ports.held.stores.chunks.beginLinks()
@@ -330,7 +330,7 @@ export class Merge {
           })
           await mergeChunks(chunks, onProgress)
           await this.#alone(async (writer) => {
-            // Before the first step QEMU reopens the base, which may have grown since QEMU read its size.
+            // Before the first merge step QEMU reopens the base, which may have grown since QEMU read its size.
             if (writer !== undefined && start === 0) await relink(writer, slot, paths.frozen, paths.base)
             const unused = await overlay.drop({ start, length: end - start })
             if (writer !== undefined) await relink(writer, slot, paths.frozen, paths.base)

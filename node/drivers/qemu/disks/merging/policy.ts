@@ -56,8 +56,8 @@ const ROOM_PER_STEP_BYTE = 3
  */
 export const WORKING_BYTES = ROOM_PER_STEP_BYTE * STEP_BYTES_MIN + MIB + DATABASE_REOPEN_BYTES
 /**
- * The smallest merge reserve. A running guest may consume the first half, so the second half must be enough for a
- * merge, with some MiB to spare.
+ * The least disk space that is reserved for merges. A running guest may consume the first half, so the second half must
+ * be enough for a merge, with some MiB to spare.
  */
 const RESERVE_BYTES_MIN = 2 * (WORKING_BYTES + 4 * MIB)
 /** A merge writes about 500 bytes of records for each chunk of 256 KiB that has changed. */

@@ -67,8 +67,8 @@ type Measured = {
 
 type CaptureTerms = {
   /**
-   * The previous point stored these disks as deltas, so the guest probably goes on writing scattered blocks to them. The list is undefined
-   * for a capture that cannot store deltas.
+   * The previous recovery point stored these disks as deltas (changed blocks only), so the guest probably goes on
+   * writing scattered blocks to them. The list is undefined for a capture that cannot store deltas.
    */
   readonly deltaSlots: readonly number[] | undefined
   readonly signal: AbortSignal | undefined
@@ -86,7 +86,7 @@ type UpkeepPorts = Omit<MergePorts, 'refillReserves'> & {
 export class DiskUpkeep {
   readonly #ports: MergePorts & UpkeepPorts
   readonly #work: WorkInProgress
-  /** Serialises the seals and merges of each disk set, by the set's name. */
+  /** Serialises the freezing, hashing and merging of each disk set's overlays, by the set's name. */
   readonly #merging = turnsByKey<string>()
   /** Serialises the captures of each disk set with a merge's changes to its files. */
   readonly #reading = turnsByKey<string>()
@@ -141,7 +141,7 @@ export class DiskUpkeep {
   }
 
   /**
-   * Seals the overlays that need it, then runs a capture.
+   * Seals (freezes and hashes) the overlays that need it, then runs a capture.
    * @param capture Receives, by slot, the bytes of new chunks that the seals have stored in place.
    */
   async capturing<T>(
@@ -151,7 +151,8 @@ export class DiskUpkeep {
   ): Promise<T> {
     const newBytes: number[] = []
     for (const slot of this.#ports.held.isOn ? set.disks().keys() : []) {
-      // A failed seal is ignored. The capture then copies the chunks into the store, or reports why it cannot.
+      // A failure to seal (freeze and hash) the overlay is ignored. The capture then copies the chunks into the store,
+      // or reports why it cannot.
       const sealed = this.#sealForCapture(set, slot, deltaSlots).catch(() => 0)
       newBytes.push(await (signal === undefined ? sealed : unlessAborted(signal, sealed)))
     }
@@ -159,9 +160,10 @@ export class DiskUpkeep {
   }
 
   /**
-   * Seals a large overlay before a capture, and returns the bytes of its new chunks. A delta costs the same however
-   * large the overlay is, so a capture that can store deltas applies the higher threshold of a busy guest. Sealing a
-   * large disk takes many minutes, so a capture that expects deltas waits for a seal only if space is short.
+   * Seals (freezes and hashes) a large overlay before a capture, and returns the bytes of its new chunks. A delta costs
+   * the same however large the overlay is, so a capture that can store deltas applies the higher threshold of a busy
+   * guest. Sealing a large disk takes many minutes, so a capture that expects deltas waits for a seal only if space is
+   * short.
    */
   async #sealForCapture(set: DiskSet, slot: number, deltaSlots: CaptureTerms['deltaSlots']): Promise<number> {
     const expectsDeltas = deltaSlots?.includes(slot) === true
@@ -180,8 +182,8 @@ export class DiskUpkeep {
     const canMerge = state === 'merged' && !expectsDeltas && (!facts.isShared || mayCopy(facts))
     if (need === undefined || (need === 'due' && !canMerge)) return 0
     return this.#run(set, slot, async (merge) => {
-      // An unfinished merge must complete before a new seal. But if the capture has just waited for a seal, that seal
-      // is enough.
+      // An unfinished merge must complete before another overlay is sealed (frozen and hashed). But if the capture has
+      // just waited for a seal, that seal is enough.
       if (state !== 'frozen' && (merge.state === 'hashed' || merge.state === 'taken')) await merge.complete()
       return merge.seal()
     })
@@ -235,7 +237,7 @@ export class DiskUpkeep {
     return (await Promise.all(sizes)).some((bytes) => isShortOfRoom(bytes, spare))
   }
 
-  /** Gives the reserve of this folder the size that the merges of these disks need. */
+  /** Gives the file that reserves space in this folder the size that the merges of these disks need. */
   async sizeReserve(sets: readonly DiskSet[]): Promise<void> {
     await this.#ports.reserves()[0]?.refill(reserveBytesFor(await this.measure(...sets)))
   }
@@ -262,8 +264,8 @@ export class DiskUpkeep {
   async #drawReserves(hasFailed: boolean): Promise<boolean> {
     let hasDrawn = false
     for (const [index, reserve] of this.#ports.reserves().entries()) {
-      // This merge frees no space on another file system, so the second half of that reserve stays for the merges
-      // there.
+      // This merge frees no space on another file system, so the second half of the space that is reserved on it stays
+      // for the merges there.
       if (index > 0 && (await reserve.isDrawn())) continue
       if ((await reserve.isShort(hasFailed)) && (await reserve.draw())) hasDrawn = true
     }
@@ -345,7 +347,8 @@ export class DiskUpkeep {
           return (begun = work(writer))
         }),
       )
-      // An abort ends the wait for these queues, because the caller that aborts the merge may be holding one of them.
+      // An abort ends the merge's wait in the queues that guard the disks, because the caller that aborts the merge may
+      // be holding one of them.
       try {
         await unlessAborted(signal, inTurn)
       } finally {
