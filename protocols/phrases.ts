@@ -3,7 +3,7 @@
  * so each is a code with parameters, whose sentence is made where it is shown (`spelled`).
  *
  * The first sentence of a row is the one that the first release stored. Groups below feature level CODED_REFUSALS still
- * store it (node/state/refusals.ts), so it never changes. To change what people read, add or change the second
+ * store it (node/state/released/refusals.ts), so it never changes. To change what people read, add or change the second
  * sentence. A new code needs a feature level (features.ts).
  */
 type Row<P> = readonly [stored: (params: P) => string, shown?: (params: P) => string]

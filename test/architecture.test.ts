@@ -44,7 +44,12 @@ const IMPORTERS: Readonly<Record<string, readonly string[]>> = {
     'node/cluster/agreement/repair-from-grants.ts',
     'node/cluster/data-folder/recover.ts',
     'node/reconcile/host-report.ts',
+    'node/state/commands.ts',
+    'node/state/mesh-commands/recoveries.ts',
+    'node/state/mesh-machine.ts',
     'node/state/site-commands/arrivals.ts',
+    'node/state/site-commands/moves.ts',
+    'node/state/site-removal.ts',
   ],
   'node/features/older-peers/': [
     'node/cli/failures.ts',

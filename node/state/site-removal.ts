@@ -8,7 +8,7 @@ import { TRANSITIONS } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { homeOf, type MeshState } from './mesh.ts'
 import { isUnheard } from './recovery.ts'
-import { reasonAt } from './refusals.ts'
+import { reasonAt } from './released/refusals.ts'
 
 /** The most names in each list of a refusal. The lists are bounded because the group stores the refusal. */
 const NAMED_MAX = 32

@@ -9,7 +9,7 @@ import { register, siteGeneration } from '../generations.ts'
 import { homeOf } from '../mesh.ts'
 import { itself } from '../proposers.ts'
 import { generation, generationOf, heard } from '../recovery.ts'
-import { reasonAt } from '../refusals.ts'
+import { reasonAt } from '../released/refusals.ts'
 import { disks } from '../vm-spec.ts'
 
 export const RECOVERIES = {

@@ -3,9 +3,9 @@
  * they are codes with parameters. Below it, they are the sentences of the first release, byte for byte. Displayed
  * sentences may change (protocols/phrases.ts), but stored sentences may not.
  */
-import { CODED_REFUSALS } from '../../protocols/features.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
-import { spelled, type Words } from '../../protocols/phrases.ts'
+import { CODED_REFUSALS } from '../../../protocols/features.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
+import { spelled, type Words } from '../../../protocols/phrases.ts'
 
 /** Returns a state machine's answer in the form that a group of this feature level stores. */
 export const answeredAt = <T>(outcome: Outcome<T>, level: number): Outcome<T> =>
