@@ -23,7 +23,7 @@ import { diskIn, isGap, slotted } from '../../../vm/disk-slots.ts'
 import type { VmSpec } from '../../../vm/spec.ts'
 import { specOf, writeSpec } from '../../../vm/stored-spec.ts'
 import { baseOf } from './local-changes.ts'
-import { type Entry, pristineDisks, returned, settled, unchanged } from './members.ts'
+import { type Entry, pristineDisks, planRollback, settled, unchanged } from './members.ts'
 import type { Placed } from '../../../state/fleet-vms.ts'
 
 export function afterReplacement(site: SiteState, head: Head, placed: Placed, id: string): Entry {
@@ -34,7 +34,7 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const own = specOf(vm)
   const was = text === undefined ? { ...own, disks: baseOf(member).disks } : specOf({ spec: text })
   if (isOfRevision(member, was, own, revision)) return { member }
-  const actual = describing(member, was, own, revision ?? UNKNOWN_REVISION)
+  const actual = withActualRevision(member, was, own, revision ?? UNKNOWN_REVISION)
   if (phase === 'checking' || phase === 'baking') {
     const entry = withoutUpdate(site, { member: actual, vm }, id)
     // The new disks need not belong to the revision from before the update, so the next step compares them with it.
@@ -54,7 +54,7 @@ export function afterReplacement(site: SiteState, head: Head, placed: Placed, id
   const isUntried = head.target?.isProven === false && (!revision?.number || revision.number > has.revision)
   if (mayReturn && (hasFailed || isUntried)) {
     const before = { had: has, spec: writeSpec(was), disks, renewal: '' }
-    const back = returned(site, { member: { ...actual, before }, vm }, id)
+    const back = planRollback(site, { member: { ...actual, before }, vm }, id)
     if (back.ok) return back.value
   }
   return settled(actual, 'done')
@@ -76,7 +76,7 @@ function isOfRevision({ before, has }: Member, was: VmSpec, own: VmSpec, revisio
  * Returns the member with `has` set to the revision and disks that the VM actually has. The effects of the restore or
  * failover thus do not count as local changes.
  */
-function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevision): Member {
+function withActualRevision(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevision): Member {
   const { before, has } = member
   const base = baseOf(member)
   const changed = changedKeys(was, own).atNextStart.map((key) => [key, own[key as keyof VmSpec]] as const)
@@ -104,7 +104,7 @@ function describing(member: Member, was: VmSpec, own: VmSpec, revision: DiskRevi
 
 /** Reverts the remaining effects of an update whose disks are gone, such as its health checks. The guest keeps running. */
 function withoutUpdate(site: SiteState, placed: Placed, id: string): Entry {
-  const back = returned(site, placed, id)
+  const back = planRollback(site, placed, id)
   const { change, member } = back.ok ? back.value : {}
   if (member === undefined || change?.spec === undefined) return settled(placed.member, 'done')
   const own = specOf(placed.vm)

@@ -221,7 +221,7 @@ export function updated(
  * Plans a rollback to the system disks and the spec from before the update. Data disks are kept, and so are the local
  * changes that were made since the update.
  */
-export function returned(site: SiteState, placed: Placed, id: string): Outcome<Entry> {
+export function planRollback(site: SiteState, placed: Placed, id: string): Outcome<Entry> {
   const { before, ...member } = placed.member
   if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
@@ -281,7 +281,7 @@ export const pristineDisks = (base: VmSpec): DiskImage[] =>
  * Plans a rollback to the revision's original images, for the case that only an earlier host of the VM has the
  * snapshot. Returns `undefined` if the rollback does not depend on a snapshot.
  */
-export function returnedAfresh({ member, vm }: Placed, id: string): Entry | undefined {
+export function planRollbackFromImages({ member, vm }: Placed, id: string): Entry | undefined {
   const { renewal } = vm
   if (renewal === undefined) return undefined
   const pristine = pristineDisks(baseOf(member))
@@ -296,7 +296,7 @@ export function returnedAfresh({ member, vm }: Placed, id: string): Entry | unde
  * Stops a VM when the fleet scales down, or starts it when the fleet scales up. A VM that an operator has stopped stays
  * off.
  */
-export function spared(placed: Placed, isSpare: boolean): Entry {
+export function planScaleChange(placed: Placed, isSpare: boolean): Entry {
   const { member, vm } = placed
   const runs = vm.wanted === 'running' || (!isSpare && wasToRun(placed))
   return {

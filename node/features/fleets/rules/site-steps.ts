@@ -25,10 +25,10 @@ import {
   nameOf,
   newMember,
   relabelled,
-  returned,
-  returnedAfresh,
+  planRollback,
+  planRollbackFromImages,
   settled,
-  spared,
+  planScaleChange,
   type Target,
   targetOf,
   unchanged,
@@ -177,7 +177,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   if (phase === 'creating') return commit(created(placed))
   if (vm.move !== undefined) return undefined
   if (member.replaced !== undefined) return commit(afterReplacement(scene.site, head, placed, facts.newId()))
-  if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
+  if (member.isSpare !== member.index >= head.count) return commit(planScaleChange(placed, !member.isSpare))
   if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
     return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
   // A VM that has failed even after its rollback is still checked, because the site's staff may repair it. `fleet hold`
@@ -195,7 +195,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
     return commit({ change })
   }
   if (unfetched !== undefined && unfetched === vm.renewal?.id && phase !== 'checking') {
-    const afresh = returnedAfresh(placed, facts.newId())
+    const afresh = planRollbackFromImages(placed, facts.newId())
     if (afresh !== undefined) return commit(afresh)
   }
   const isUnrecorded = failingMs - (member.failingMs ?? 0) >= trialStepMs(has.deadlineMs)
@@ -211,7 +211,7 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
 }
 
 function wayBack({ facts, site }: Scene, placed: Placed): Entry {
-  const back = returned(site, placed, facts.newId())
+  const back = planRollback(site, placed, facts.newId())
   return back.ok ? back.value : settled(placed.member, 'stuck')
 }
 
