@@ -612,7 +612,7 @@ export const PLACE_SILENT_MS = 30_000
  */
 export const REPLICA_ANSWER_MS = 5_000
 /** The longest text that explains why a VM is not protected as its rule says. Gossip carries it for each such VM. */
-export const UNPROTECTED_WHY_MAX = 120
+export const UNPROTECTED_WHY_MAX = 300
 
 // Synchronous copies and failover -----------------------------------------------------------------------------------
 

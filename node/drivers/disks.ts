@@ -9,6 +9,7 @@ import { type Done, refuse } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { DiskChange } from '../vm/disk-slots.ts'
+import type { Cause } from '../../protocols/causes.ts'
 
 export type Disks<Handle = unknown> = {
   /**
@@ -215,7 +216,7 @@ export type PoolState = {
    * Set while the pool is unavailable. `why` follows the pool's name in a sentence, as `is missing` does. An operator
    * deletes `link` to give the pool up.
    */
-  readonly away?: { readonly why: string; readonly link: string }
+  readonly away?: { readonly why: string; readonly cause?: Cause; readonly link: string }
 }
 
 export type FolderUsage = {

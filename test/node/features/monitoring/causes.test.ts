@@ -39,6 +39,8 @@ test('a long reason ends between words, and keeps its advice', (t) => {
   const reason = forGossip(because('sealed', 'incomprehensible '.repeat(40)))
   t.regex(reason.why, / incomprehensible…$/)
   t.is(advised({ copy: { ...copy, ...reason } }), 'vm seal')
+  const sealed = reasonOf({ code: 'SEALED', vm: 'v'.repeat(63), site: 's'.repeat(63), why: 'site' })
+  t.deepEqual(forGossip(sealed), sealed)
 })
 
 test('a cause of a later version, or a damaged one, costs no protection', (t) => {
